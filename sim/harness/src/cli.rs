@@ -194,7 +194,8 @@ pub fn main_if_named<S: System, C: Commands>() -> Option<ExitCode> {
     Program::new::<C>(&[AnySystem::of::<S>()]).execute_if_named()
 }
 
-/// One executable's command line: its systems under test and its custom commands, without their types.
+/// One executable's command line: the systems that it can test, and its custom commands. Both are type-erased, so that
+/// the commands are compiled only once.
 struct Program {
     systems: Systems,
     /// Adds the program's custom subcommands to the clap definition.
@@ -221,8 +222,9 @@ impl Program {
         help::with_groups(complete.mut_subcommand("list", |list| list::with_list_names(list, self.systems)))
     }
 
-    /// Runs the command if it is a custom one, or if an argument refers to this program's system. Returns `None`
-    /// otherwise, and also if the arguments do not parse, so that the caller can try another command line.
+    /// Runs the command and returns its exit code, if it is a custom command or one of its arguments refers to this
+    /// program's system. Returns `None` otherwise, and also if the arguments do not parse. The caller can then try
+    /// another command line.
     fn execute_if_named(&self) -> Option<ExitCode> {
         let matches = self.command().try_get_matches().ok()?;
         let (name, arguments) = matches.subcommand()?;
@@ -237,6 +239,7 @@ impl Program {
         };
         let mut values = SYSTEM_SELECTING_ARGUMENTS.iter().filter_map(|id| arguments.try_get_raw(id).ok()?).flatten();
         let is_custom = !Command::has_subcommand(name);
+        // The files of `check` are recorded events or histories, so they select no system.
         if is_custom || (name != "check" && values.any(|value| refers_to_system(value.as_ref()))) {
             Some(self.execute(&matches))
         } else {
@@ -258,7 +261,8 @@ impl Program {
         ExitCode::from(status)
     }
 
-    /// Applies the process-wide settings, and calls the function that implements the subcommand.
+    /// Applies `--no-cache`, resets SIGCHLD, and calls the function that implements the subcommand. Returns the
+    /// subcommand's exit status.
     fn dispatch(&self, matches: &ArgMatches) -> anyhow::Result<u8> {
         cache::apply_option(matches)?;
         if matches.subcommand_name() != Some("worker") {

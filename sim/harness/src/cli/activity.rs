@@ -21,8 +21,8 @@ const AGE_MAX: Duration = Duration::from_secs(5);
 /// The latest status message, and the time at which it arrived.
 static LATEST_MESSAGE: Mutex<Option<(Instant, String)>> = Mutex::new(None);
 
-/// Reports what the current run is doing. A worker sends the text to its pool; any other process stores it for its
-/// progress bar.
+/// Reports what the current run is doing, for display beside the progress bar. A worker process sends the text to its
+/// parent, which draws the bar. Any other process stores it for its own bar.
 pub fn set(text: &str) {
     if is_worker() {
         // Ignore the error: if the pool is gone, writing the reply fails, too.
@@ -32,7 +32,7 @@ pub fn set(text: &str) {
     }
 }
 
-/// Returns the latest status message, or an empty string if there is none or it expired.
+/// Returns the latest status message of a run for the progress bar, or an empty string if there is none or it expired.
 pub(crate) fn recent() -> String {
     match &*LATEST_MESSAGE.lock() {
         Some((arrived, text)) if arrived.elapsed() < AGE_MAX => text.clone(),

@@ -1,5 +1,5 @@
-//! The option `--no-cache`, and the size limit of the cache that stores recording runs and prepared disks between
-//! commands.
+//! The option `--no-cache`, and the size limit of the cache. Between commands, the cache keeps the results of recording
+//! runs (which find the points at which to inject faults), and the disks that `once` commands prepared.
 //!
 //! One environment variable carries both settings, so they reach every process that a command starts.
 

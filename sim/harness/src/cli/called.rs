@@ -12,7 +12,8 @@ pub fn command(cargo_command: &str) -> String {
     choose_command(cargo_command, std::env::args_os().next().map(|name| word(Path::new(&name))), is_run_by_cargo)
 }
 
-/// Chooses how suggested commands start this program: by `name`, which is its `argv[0]`, or by `cargo_command`.
+/// Returns the words with which suggested commands start this program: `name`, which is its `argv[0]`, or else
+/// `cargo_command` if cargo started it or there is no name.
 fn choose_command(cargo_command: &str, name: Option<String>, is_run_by_cargo: bool) -> String {
     match name {
         // cargo always starts a program by its path. A bare name means that we only inherited cargo's variables.

@@ -8,7 +8,7 @@
 //! | `tally` | totals per scenario, for `run` |
 //! | `coverage` | totals over all runs, which a corpus also stores |
 //! | `blame` | reruns a failing plan without its faults |
-//! | `round` | reruns only the round in which a plan failed |
+//! | `round` | reruns only the group of steps in which a plan failed |
 //! | `save` | writes the plan and the reports of a failure |
 //! | `known` | matches failures against those that the user listed as known |
 //! | `intervals` | compact sets of seeds |

@@ -76,7 +76,7 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let mut plans = tested.plans(scenarios, args.seeds, &GenerateOptions::default())?;
 
     let bar = progress::bar(2 * plans.len() as u64);
-    let mut old_results = old.run(&plans, args.pool.pool(tested.system, false), &bar);
+    let mut old_results = old.run(&plans, args.pool.pool(tested.system), &bar);
     // Release 0.5.0 rejects the plan key `kernel`, so retry without it. Both sides then use that release's kernel.
     if old_results.is_err()
         && old.program.is_some()
@@ -84,10 +84,10 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
     {
         plans = compatible;
         bar.reset();
-        old_results = old.run(&plans, args.pool.pool(tested.system, false), &bar);
+        old_results = old.run(&plans, args.pool.pool(tested.system), &bar);
     }
     let old_results = old_results?;
-    let new_results = new.run(&plans, args.pool.pool(tested.system, false), &bar)?;
+    let new_results = new.run(&plans, args.pool.pool(tested.system), &bar)?;
     bar.finish_and_clear();
 
     let mut comparison = Comparison::per(args.per);
@@ -109,7 +109,8 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
     })
 }
 
-/// The number of plans with each outcome, which explains why some are missing from the cost comparison.
+/// Counts the plans by whether they pass on the old and the new side of `compare`. The output uses this to explain why
+/// some are missing from the cost comparison.
 #[derive(Default)]
 struct PlanCounts {
     /// Plans that do not pass on the old side.
@@ -122,8 +123,9 @@ struct PlanCounts {
     passing: u64,
 }
 
-/// Adds the costs of each plan that passes on both sides to `comparison`, and counts the outcomes of all plans. An
-/// unarmed run, which missed what it was meant to test, counts as passing here.
+/// Adds the costs of each plan that passes on both the old and the new side to `comparison`, and returns how many plans
+/// passed where. Both slices are in plan order. An unarmed run, which missed what it was meant to test, counts as
+/// passing here.
 fn add_costs(comparison: &mut Comparison, old_results: &[RunResult], new_results: &[RunResult]) -> PlanCounts {
     let passes = |result: &RunResult| matches!(result.verdict.class, Class::Pass | Class::Unarmed);
     let mut counts = PlanCounts::default();
@@ -177,7 +179,8 @@ struct Side {
     name: String,
     /// The executable whose workers run the plans, if it is not this one.
     program: Option<&'static Path>,
-    /// The system file to move the plans to, as a plan without steps. `None` runs the plans as they were generated.
+    /// The system file that replaces the one in each plan on this side, parsed as a plan without steps. `None` runs the
+    /// plans as they were generated.
     setup: Option<AnyPlan>,
 }
 
@@ -216,7 +219,7 @@ impl Side {
     }
 }
 
-/// The two sides that `compare` measures, and the source of the plans that both run.
+/// The two builds or system files that `compare` measures, and the source of the plans that both run.
 struct ComparedSides {
     old: Side,
     new: Side,
@@ -284,8 +287,8 @@ impl ComparedSides {
     }
 }
 
-/// Checks that every simulated machine of the system file `file` also exists in `other_file`, so that the same faults
-/// can be injected into both.
+/// Checks that the `machines` of the system file `file` are all among the `other_machines` of `other_file`, so that the
+/// same faults can be injected into both.
 fn require_machines(
     file: &str,
     machines: &[String],

@@ -40,15 +40,16 @@ use crate::{
 };
 
 /// `confirm` stops running the old build after this many seeds reproduced the failure. If the new build then passes as
-/// many seeds as the old one ran, the chance that this is luck falls to [`fix_confidence::FIXED_THRESHOLD`].
+/// many seeds as the old one ran, the chance that it does so without a fix falls to
+/// [`fix_confidence::FIXED_THRESHOLD`].
 const OLD_FAILURES_WANTED: u64 = 7;
 
 /// The maximum number of seeds that the new build runs when no fix can be confirmed anyway, because there is no old
 /// build or it never reproduces the failure.
 const SEEDS_WITHOUT_BASELINE: usize = 20;
 
-/// `confirm` gives up on the new build if no run counts as a pass after this many seeds, or after as many as the old
-/// build ran, whichever is more.
+/// `confirm` gives up on the new build if none of its first runs counts as a pass. It tries this many seeds, or as many
+/// as the old build ran if that is more.
 const RUNS_WITHOUT_PASS_MAX: u64 = 20;
 
 /// The caveat that `confirm` prints after it reports `fixed`. A wrong fix often moves the bug to a timing that this
@@ -119,7 +120,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let pool = Pool {
         deadline: Some(began + args.budget.duration()),
         collect_report: true,
-        ..args.pool.pool(plan.system, true)
+        ..args.pool.confirming_pool(plan.system)
     };
     let regression = args.build.apply_to(systems, &plan)?;
     let new = Build { name: "new", pool: pool.with_directory_listing(&regression.plan), plan: regression.plan.clone() };
@@ -149,7 +150,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
 }
 
 /// Runs the originally failing seed on the new build, then up to `seeds_max` other seeds on the old build and on the
-/// new one. Stops as soon as a run rules out confirming the fix.
+/// new one. Stops early if a run on the new build fails, or may have hidden the recorded failure.
 fn run_builds(
     regression: RegressionPlan,
     failing_seed: u64,
@@ -165,16 +166,13 @@ fn run_builds(
         return Ok(results);
     }
 
-    // That seed was selected because it failed, so its pass is not a random sample. Start counting again.
+    // The plan's own seed was selected because it failed, so its pass is not a random sample. Start counting again.
     results = ConfirmResults::new(regression);
     if let Some(old) = old {
         // The new build needs at least as much time as the old one, so reserve 55% of the remaining time for it.
-        let ends = old.pool.deadline.map(|ends| ends - ends.saturating_duration_since(Instant::now()) * 11 / 20);
-        let old = Build {
-            pool: Pool { deadline: ends, confirm_failures: false, ..old.pool },
-            plan: old.plan.clone(),
-            ..*old
-        };
+        let deadline = old.pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) * 11 / 20);
+        let old =
+            Build { pool: Pool { deadline, confirm_failures: false, ..old.pool }, plan: old.plan.clone(), ..*old };
         old.run_seeds(&seeds, &mut |done| results.add_old_run(&old.plan, done))?;
     }
 
@@ -200,7 +198,8 @@ enum Conclusion {
     MayBeHidden,
     /// No run on the new build counted as a pass.
     NoPass,
-    /// Some runs on the new build passed, but together they are inconclusive, as they would be for `run`.
+    /// Some runs on the new build passed, but `run` would call the whole set inconclusive, for example because another
+    /// run had no verdict.
     PassesProveNothing,
     /// There is no old build on which to measure the failure rate.
     NoOldBuild,
@@ -221,8 +220,9 @@ impl Conclusion {
     }
 }
 
-/// Determines the build from before the fix: the directory or executable that `--old` names, or else the build that the
-/// saved plan pins. Returns `None` if there is no `--old`, and the pinned build is the same as the new one.
+/// Determines the build from before the fix: the directory or executable that `--old` names, or else the system file,
+/// images and releases that the saved plan names. Returns `None` if there is no `--old`, and these are the same as in
+/// the new build.
 fn old_build(plan: &AnyPlan, new: &Build, pool: Pool, old_path: Option<&Path>) -> Result<Option<Build>, Refused> {
     let plan = AnyPlan { recorded: None, ..plan.clone() };
     let build = |plan: AnyPlan, pool: Pool| Some(Build { name: "old", pool: pool.with_directory_listing(&plan), plan });
@@ -264,15 +264,16 @@ impl Build {
     }
 }
 
-/// Returns the variant of the plan that `confirm` runs for `seed`. The plan's own seed gives the plan unchanged.
+/// Returns the variant of the plan that `confirm` runs for `seed`. A system may vary more than the seed, such as
+/// delays. The plan's own seed gives the plan unchanged.
 fn with_seed(plan: &AnyPlan, seed: u64) -> AnyPlan {
     if seed == plan.seed { plan.clone() } else { plan.system.backend.with_other_seed(plan, seed) }
 }
 
 /// The results that `confirm` has collected from the old and the new build so far.
 struct ConfirmResults {
-    /// The plan for the new build. The conditions that a pass must meet are narrowed to those shared by all failures on
-    /// the old build.
+    /// The plan for the new build, with the conditions that a pass must meet to count. Only the conditions that held in
+    /// every failure on the old build are kept.
     regression: RegressionPlan,
     /// The failures and seeds of the old build, and the passes of the new one.
     sightings: Sightings,
@@ -282,7 +283,7 @@ struct ConfirmResults {
     failure: Option<FinishedJob>,
     /// The runs that prove nothing, by build name.
     uncounted: BTreeMap<&'static str, UncountedRuns>,
-    /// Lines about what the new build's latest pass does not show.
+    /// The warnings to print about what the new build's latest pass does not show about the recorded failure.
     caveats: String,
 }
 
@@ -318,7 +319,8 @@ impl ConfirmResults {
         if self.regression.is_reproduced_by(&done.result.verdict) {
             self.sightings.failures += 1;
             let needs = with_seed(plan, done.number).needs_from_run(&done.result);
-            self.regression.narrow_needs(needs, self.sightings.failures == 1);
+            let is_first_failure = self.sightings.failures == 1;
+            self.regression.narrow_needs(needs, is_first_failure);
         }
         if done.result.verdict.class == Class::Harness {
             self.add_uncounted("old", done);
@@ -330,13 +332,14 @@ impl ConfirmResults {
         if self.sightings.failures >= OLD_FAILURES_WANTED { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// Records a run on the new build. Breaks if the run rules out confirming the fix, or if many seeds ran without any
-    /// pass that counts.
+    /// Records a run on the new build. Breaks if the run failed or may have hidden the recorded failure, or if many
+    /// seeds ran without any pass that counts.
     fn add_new_run(&mut self, mut done: FinishedJob) -> ControlFlow<()> {
         // Teams list a failure in `known` until it is fixed, so no entry may accept the recorded failure here.
-        // `validate_pass` marks a run with any other known failure as unarmed.
+        // `validate_pass` marks a run with any other known failure as proving nothing.
         self.regression.validate_pass(&mut done.result);
-        self.totals.add(&RunRecord::new(&self.regression.plan, &done.result, false, &[]));
+        let no_known_failures = [];
+        self.totals.add(&RunRecord::new(&self.regression.plan, &done.result, &no_known_failures));
         match done.result.verdict.class {
             Class::Pass => {
                 self.sightings.passes += 1;

@@ -135,6 +135,7 @@ impl NamedCorpus {
 }
 
 #[derive(clap::Args)]
+// Arguments of `corpus list`.
 struct ListArgs {
     #[command(flatten)]
     corpus: NamedCorpus,
@@ -144,6 +145,7 @@ struct ListArgs {
 }
 
 #[derive(clap::Args)]
+// Arguments of `corpus show`.
 struct ShowArgs {
     /// The failure's directory or fingerprint, or a prefix of either
     #[arg(value_name = "FAILURE")]
@@ -212,6 +214,7 @@ fn failure_table(failures: &[ClassifiedFailure]) -> String {
 
     for ClassifiedFailure { failure, status, count, .. } in failures {
         let record = &failure.record;
+        // "-": not tried yet. "no": cannot be shrunk. "<=N": the time ran out at N steps.
         let shrunk_steps = match &record.shrunk {
             None => "-".to_owned(),
             Some(shrunk) if shrunk.error.is_some() => "no".to_owned(),
@@ -320,7 +323,7 @@ fn join_names<'a>(failures: impl IntoIterator<Item = &'a ClassifiedFailure>) -> 
 }
 
 /// Converts an error from reading or writing the corpus into a [`Refused`], which gives exit status 2, and tells the
-/// user how to resume. An error that already is one is returned unchanged.
+/// user how to resume. An error that is already a `Refused` is returned unchanged.
 pub fn into_usage_error(error: anyhow::Error) -> anyhow::Error {
     if error.is::<Refused>() {
         return error;

@@ -1,8 +1,8 @@
 //! The options `--system`, `--path` and `--upgrade-path`, with which `replay` and `confirm` run a saved plan against
 //! the current build.
 //!
-//! A plan pins its system file, its images and its release directories, so that it replays exactly. Testing a fix
-//! requires the current ones instead.
+//! A saved plan contains its system file, and names its exact images and release directories, so that it replays
+//! exactly. Testing a fix requires the current ones instead.
 
 use std::path::PathBuf;
 
@@ -32,9 +32,9 @@ impl CurrentBuildArgs {
         self.system.is_some() || !self.paths.as_arguments().is_empty()
     }
 
-    /// Prints a hint that the plans use their embedded copy of the system file, unless `--system` was given or they
-    /// have no system file. A plan does not know the original file's path, so edits to that file would otherwise be
-    /// ignored silently.
+    /// Reminds the user that saved plans run with their embedded copy of the system file, so edits to the original are
+    /// ignored. A plan does not know the original's path. Prints nothing with `--system`, or if the plans have no
+    /// system file.
     pub fn hint_at_saved_settings(&self, plans: &[RegressionPlan]) {
         if self.system.is_none() && plans.iter().any(|regression| regression.plan.system.needs_system_file) {
             hint("using the settings and image tags saved in the plan; to use your current ones, add --system FILE");

@@ -5,9 +5,9 @@
 //! took, and the checker that caught the defect. With `--compare`, a later build repeats the searches in a result file,
 //! which shows whether a checker has stopped working.
 //!
-//! The searches run in child processes. Those that start from the same seed share one, because a system may be able to
-//! try many defects in one run. Each search is charged the CPU time that it would need alone, and the seeds that it
-//! finds do not depend on the number of processes.
+//! The searches run in child processes. Searches that start from the same seed share a process, because a system may be
+//! able to try many defects in one run. Each search is charged the CPU time that it would need alone, and its result
+//! does not depend on the number of processes.
 
 mod processes;
 mod report;
@@ -193,8 +193,8 @@ pub(super) fn run_command(systems: Systems, args: Args) -> anyhow::Result<u8> {
     Ok(if results.has_failure_without_defect() { exit::VIOLATION } else { exit::PASSED })
 }
 
-/// The body of a child process of `defects`. It searches for `defects` from `first_seed` on, and prints one line of
-/// JSON per defect for its parent to read.
+/// The body of a child process of `defects`. It runs random plans from `first_seed` on to catch each of the historic
+/// bugs in `defects`, and prints one line of JSON per bug for its parent to read.
 fn search_as_child(tested: &TestedSystem, defects: &[String], first_seed: u64, args: &Args) -> anyhow::Result<u8> {
     worker::exit_with_parent(args.parent);
     let limits =
@@ -205,8 +205,8 @@ fn search_as_child(tested: &TestedSystem, defects: &[String], first_seed: u64, a
     Ok(exit::PASSED)
 }
 
-/// Searches for each defect from seed 1, and for those that it finds, again from the other base seeds. Returns the
-/// results, and the errors of any searches whose process failed.
+/// Searches for each defect from seed 1, and repeats each successful search from the other starting seeds that
+/// `--bases` asks for. Returns the results, and the errors of any searches whose process failed.
 fn measure(system: &AnySystem, defects: &[String], args: &Args) -> (Results, Vec<anyhow::Error>) {
     let task = |defect: &String, base: u64| SearchTask {
         system_file: args.system.clone(),
@@ -220,7 +220,8 @@ fn measure(system: &AnySystem, defects: &[String], args: &Args) -> (Results, Vec
     };
 
     let mut results = Results::new(args.seconds);
-    let first_tasks = defects.iter().map(|defect| task(defect, 0)).collect();
+    let first_base = 0;
+    let first_tasks = defects.iter().map(|defect| task(defect, first_base)).collect();
     let (searches, mut errors) = run_searches(first_tasks, jobs(args.jobs));
     for (defect, search) in defects.iter().zip(searches) {
         let expected_check = system.scenario_for_defect(defect).map(|(_, history)| history.check.to_owned());
@@ -311,8 +312,8 @@ fn compare(earlier: &Results, defects: &[String], args: &Args) -> anyhow::Result
     }
 }
 
-/// Returns the first of the errors from searches whose process failed, with their number as context. Call it after
-/// printing the results of the other searches.
+/// Fails if the child process of any search failed. The error is the first of `errors`, together with their number.
+/// Call it after printing the results of the other searches.
 fn fail_on_search_errors(errors: Vec<anyhow::Error>) -> anyhow::Result<()> {
     let count = errors.len();
     match errors.into_iter().next() {

@@ -70,16 +70,20 @@ pub struct Args {
 }
 
 impl Args {
-    /// Returns the worker pool for one of the two passes. Only the first pass may use the cache.
+    /// Returns the worker pool for running the plans once. Only the first of the two passes over the plans sets
+    /// `uses_cache`.
     fn pool(&self, system: &'static AnySystem, uses_cache: bool) -> Pool {
         let variable = if uses_cache { None } else { Some(cache::BYPASS) };
-        Pool { leak_entropy: self.leak_entropy, extra_env: variable, ..self.pool.pool(system, false) }
+        Pool { leak_entropy: self.leak_entropy, extra_env: variable, ..self.pool.pool(system) }
     }
 }
 
 /// Runs the `determinism` command: runs every plan twice, shows the first difference for each plan whose results
 /// differ, and returns the exit status.
 pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    const WITH_CACHE: bool = true;
+    const WITHOUT_CACHE: bool = false;
+
     let (tested, scenarios) = TestedSystem::from_arguments(systems, &args.scenarios, &args.paths)?;
     let generate = GenerateOptions { defects: input::validate_defects(tested.system, &args.defect)? };
     let plans = tested.plans(scenarios, args.seeds, &generate)?;
@@ -95,8 +99,8 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
         })?;
         Ok(results)
     };
-    let first = run_pass((0..plans.len()).collect(), true)?;
-    let second = run_pass((0..plans.len()).rev().collect(), false)?;
+    let first = run_pass((0..plans.len()).collect(), WITH_CACHE)?;
+    let second = run_pass((0..plans.len()).rev().collect(), WITHOUT_CACHE)?;
     bar.finish_and_clear();
 
     let mut differing = 0;
@@ -154,8 +158,9 @@ fn first_difference(args: &Args, plan: &AnyPlan) -> anyhow::Result<String> {
     let other = directory.join("other.jsonl");
     let record = |path: &Path| {
         let options = RunOptions { record: Some(path.to_owned()), ..RunOptions::default() };
-        let job = Job { options, ..Job::new(0, plan) };
-        args.pool(plan.system, path == first).run([job].into_iter(), |_| ControlFlow::Continue(()))
+        let job = Job { options, ..Job::single(plan) };
+        let uses_cache = path == first;
+        args.pool(plan.system, uses_cache).run([job].into_iter(), |_| ControlFlow::Continue(()))
     };
     let find_difference = || -> std::io::Result<Option<String>> {
         record(&first)?;
@@ -216,8 +221,8 @@ fn diff_traces(first: &Path, second: &Path) -> std::io::Result<Option<String>> {
     Ok(text)
 }
 
-/// Shortens a trace line for display. Of the system call's bytes, which follow a tab, it keeps only those near the byte
-/// offset `column`.
+/// Shortens a trace line for display. The line may end in a tab and the bytes that a system call transferred. Only the
+/// bytes near `column`, an offset in the whole line, are kept.
 fn excerpt(line: &str, column: usize) -> String {
     /// The number of bytes to keep on each side of the column.
     const RADIUS: usize = 60;

@@ -31,7 +31,7 @@ Exit status:
   130  interrupted
 Commands that use other statuses explain them in their own help.";
 
-/// Returns the more important of two statuses. `precedence` lists statuses from the least to the most important.
+/// Returns the more important of two exit statuses. `precedence` lists statuses from the least to the most important.
 pub fn worse(precedence: &[u8], one: u8, other: u8) -> u8 {
     let rank = |status: u8| precedence.iter().position(|known| *known == status);
     if rank(other) > rank(one) { other } else { one }

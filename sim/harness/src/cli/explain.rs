@@ -63,7 +63,7 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
     input::out_file("--out", &out)?;
     interrupt::listen()?;
 
-    let pool = args.pool.pool(plan.system, false);
+    let pool = args.pool.pool(plan.system);
     let Some((result, history)) = comparison_runs::run_with_history(&pool, &plan)? else {
         return Ok(exit::INTERRUPTED);
     };
@@ -88,14 +88,15 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
         format_failure_rates(&curve, &history)
     ));
     comparisons.curve = curve;
-    let blame = blame::run_without_faults(&pool, &plan, &result.verdict, &[])?;
+    let blame = blame::run_without_faults(&pool, &plan, &result.verdict, blame::NO_DISABLED_CHECKS)?;
     report::write_html(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("Page: {}\n", out.display()));
     Ok(exit::PASSED)
 }
 
-/// Measures the failure rate over time. For each branch time, reruns the plan `runs` times with different random
-/// numbers from that time on, and counts the reruns with the same fingerprint as `failing`.
+/// Measures how the failure becomes inevitable over time. For each of several points in simulated time, this reruns the
+/// plan `runs` times with different random numbers from that point on. Returns, in time order, how many of those reruns
+/// had the same fingerprint as `failing`.
 fn measure_failure_rates(
     pool: &Pool,
     plan: &AnyPlan,
@@ -139,8 +140,9 @@ fn branch_times(history: &RunHistory) -> Vec<u64> {
     times
 }
 
-/// Formats the failure rates for the terminal: one line per branch time, with the percentage of failing reruns and the
-/// last relevant event before it. The last line says from when on every rerun failed.
+/// Formats the failure rates for the terminal: one line for each time at which reruns switched to different random
+/// numbers. It shows the percentage of those reruns that failed, and the last relevant event before that time. The last
+/// line says from when on every rerun failed.
 fn format_failure_rates(curve: &[Share], history: &RunHistory) -> String {
     let seconds = |time_ns: u64| {
         let millis = time_ns.saturating_sub(history.began_ns) / 1_000_000;

@@ -5,19 +5,19 @@
 //! among the first N is at most (N / (N + M))^k. This bound holds for every failure rate, and also if the first phase
 //! stops at the k-th failure.
 
-/// The highest probability that passes are mere luck at which `confirm` reports `fixed`, and `corpus prune` removes the
-/// last plan of a failure's cause.
+/// A failure counts as fixed if the chance that an unfixed bug would pass as many seeds is at most this. Only then does
+/// `confirm` report `fixed`, and `corpus prune` remove the bug's last plan.
 pub const FIXED_THRESHOLD: f64 = 1.0 / 128.0;
 
-/// The highest probability that passes are mere luck at which a corpus marks a failure as resolved. The next campaign
-/// can reverse that.
+/// A corpus marks a failure as resolved if the chance that an unfixed bug would pass as many seeds is at most this. The
+/// next campaign can reverse that.
 pub const RESOLVED_THRESHOLD: f64 = 0.05;
 
 /// The significance level for the upper bound on the remaining failure rate: a bug with that rate would pass all seeds
 /// with this probability. It gives 95% confidence.
 const SIGNIFICANCE: f64 = 0.05;
 
-/// How often one cause of a failure occurred, and how many seeds passed afterwards.
+/// How often one bug occurred, and how many seeds passed afterwards. These counts decide whether it is fixed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Sightings {
     /// The number of seeds that failed.
@@ -75,7 +75,8 @@ mod tests {
         assert_eq!([sightings(0, 9, 900).luck(), sightings(7, 7, 0).luck()], [1.0; 2]);
     }
 
-    /// Sums the binomial distribution of the sightings, for rates from 1 in 10,000 to nearly 1.
+    /// Computes the exact chance that an unfixed bug is called resolved, by summing over the binomial distribution of
+    /// its earlier failures. The failure rate goes from 1 in 10,000 to about one half.
     #[test]
     fn an_unfixed_bug_is_rarely_called_resolved_at_any_failure_rate() {
         for (seeds, passes) in [(20, 4), (20, 20), (20, 400), (200, 100), (200, 4000)] {

@@ -54,9 +54,9 @@ impl Focus {
 
 /// Implements `--focus` for a system without a system file, where the words name kinds of steps.
 ///
-/// For each seed, the returned planner generates random plans until one contains all of `kinds`. Filtering, unlike
-/// editing, keeps every rule of the system's generator. `scenarios` are those on the command line; only the scenario
-/// for random plans is allowed.
+/// For each seed, the returned planner generates random plans until one contains all of `kinds`. Adding steps to a plan
+/// instead could break the rules that the system's generator follows. `scenarios` are those on the command line; only
+/// the scenario for random plans is allowed.
 pub(super) fn step_filtering_planner(
     system: &'static AnySystem,
     kinds: &[String],
@@ -99,8 +99,8 @@ fn find_plan_with_steps(
 
 impl Until {
     /// Whether this run is a violation whose report contains the `--until` text, so that the search should stop. A
-    /// failure that matches an entry of `known` never counts, because the command would then pass without doing its
-    /// other runs.
+    /// failure that the user listed in `known` never counts: the command would stop at it, and then pass without having
+    /// done its other runs.
     pub(super) fn is_reached(&self, known: &[known::KnownEntry], plan: &AnyPlan, done: &FinishedJob) -> bool {
         let Some(text) = &self.text else { return false };
         if !done.result.verdict.class.is_violation() {

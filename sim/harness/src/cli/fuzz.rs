@@ -79,7 +79,8 @@ use crate::{
 /// A campaign repeats about one in this many runs in a second process even if they pass, to check determinism.
 const SPOT_CHECK_ONE_IN: u64 = 20;
 
-/// A campaign tries its canary, a plan that must fail, with up to this many seeds. One failure is enough.
+/// To check that this build can detect failures, a campaign first runs a plan that must fail (the canary), with up to
+/// this many seeds. One failure is enough.
 const CANARY_SEEDS: u64 = 3;
 
 /// The largest `--seeds` range whose remaining seeds are counted for a progress bar. A larger one gets a spinner.
@@ -193,7 +194,8 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     reporter.notes(&reader.notes);
     let (header, writer) = opened.map_err(into_usage_error)?;
 
-    let mut pool = Pool { spot_check_one_in: SPOT_CHECK_ONE_IN, collect_report: true, ..args.pool.pool(system, true) };
+    let mut pool =
+        Pool { spot_check_one_in: SPOT_CHECK_ONE_IN, collect_report: true, ..args.pool.confirming_pool(system) };
     if let Some(setup) = source.setup() {
         pool = pool.with_directory_listing(setup);
     }
@@ -210,7 +212,8 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
         && !interrupt::happened()
     {
         campaign.reporter.canary_passed();
-        server.report(CI_SUMMARY_TITLE, "The canary passed.", &[cases::for_canary(false)])?;
+        let canary_failed = false;
+        server.report(CI_SUMMARY_TITLE, "The canary passed.", &[cases::for_canary(canary_failed)])?;
         return Ok(exit::VOID);
     }
 
@@ -233,8 +236,9 @@ fn resolve_shard(option: Option<&str>) -> Result<Shard, Refused> {
     }
 }
 
-/// Starts or resumes the campaign for `source` under the corpus lock, and opens this process's shard for writing.
-/// `new_build` allows replacing a campaign that has a different build or plans.
+/// Starts or resumes the campaign for `source` under the corpus lock. Returns the campaign's description, and the
+/// writer that records the seeds which this process finishes. `new_build` allows replacing a campaign that has a
+/// different build or plans.
 fn open_campaign(
     corpus: &Corpus,
     source: &PlanSource,
@@ -255,7 +259,7 @@ fn open_campaign(
     Ok((header, writer))
 }
 
-/// The state of a running `fuzz` command, which performs one shard of a campaign.
+/// The state of a running `fuzz` command, which runs one shard (a subset of the seeds) of a campaign.
 struct Campaign {
     /// The directory in which failures and progress are saved.
     corpus: Corpus,
@@ -263,6 +267,7 @@ struct Campaign {
     header: Header,
     /// The subset of the seeds that this process runs.
     shard: Shard,
+    /// Provides the plan for each seed.
     source: PlanSource,
     pool: Pool,
     /// Records this shard's finished seeds in the corpus.
@@ -298,7 +303,8 @@ struct Pacing {
 }
 
 impl Pacing {
-    /// Whether the campaign should start no more runs, because `--until` was reached or `--minutes` ran out.
+    /// Whether the campaign should start no more runs, because it found the failure that `--until` describes, or
+    /// `--minutes` ran out.
     fn is_over(&self) -> bool {
         self.is_until_reached.load(Ordering::Relaxed)
             || self.time_limit.is_some_and(|limit| self.started.elapsed() >= limit)
@@ -354,7 +360,8 @@ impl Campaign {
             }
 
             let shrinking_started = Instant::now();
-            let has_more = shrinking::shrink_pending(self, budget, 1).map_err(into_usage_error)?;
+            let failures_max = 1;
+            let has_more = shrinking::shrink_pending(self, budget, failures_max).map_err(into_usage_error)?;
             pacing.has_failure_to_shrink.store(has_more, Ordering::Relaxed);
             pacing.time_shrinking += shrinking_started.elapsed();
         }
@@ -419,8 +426,9 @@ impl Campaign {
         Ok(setup_failed)
     }
 
-    /// Prints the final report, writes the results for CI servers, updates the baseline if requested, and returns the
-    /// exit status. All of these cover the whole campaign so far, not just the runs of this process.
+    /// Prints the final report, writes the results for CI servers, and returns the exit status. With
+    /// `--update-baseline`, it also saves how often each kind of event occurred. All of these cover the whole campaign
+    /// so far, not just the runs of this process.
     fn conclude(&self, server: &Server, baseline: &Baseline, setup_failed: bool) -> anyhow::Result<u8> {
         let tested = &self.source.tested;
         let system = tested.system;
@@ -449,7 +457,7 @@ impl Campaign {
             .assess();
         let status = if interrupt::happened() { exit::INTERRUPTED } else { assessment.status };
 
-        // The backend needs only the setup, so any plan will do.
+        // The summary needs only the system file, which every plan contains, so the plan of any seed will do.
         let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.recording);
         let mut summary_lines = system.backend.summary(&setup, &totals.coverage(), &totals.evidence);
         summary_lines.extend(crate::explored::summary_lines(&totals.explored()));
@@ -496,9 +504,9 @@ struct ResultHandler<'a> {
 
 impl ResultHandler<'_> {
     /// Processes a finished run: saves its failure if it has one, then marks its seed as finished, and then reports it.
-    /// Returns what the corpus did with the failure.
+    /// Returns what the corpus did with the failure, or `None` if there was none.
     fn handle(&mut self, plan: &AnyPlan, mut done: FinishedJob) -> anyhow::Result<Option<SaveOutcome>> {
-        // A recording run that replaces a seed's plan has a seed of its own, so go by the job number.
+        // If generating the plan failed, `plan` is that of a recording run, with another seed. So go by the job number.
         let seed = done.number;
         self.source.validate_pass(seed, &mut done.result);
 
@@ -512,7 +520,7 @@ impl ResultHandler<'_> {
         let is_failure = coverage::should_save(done.result.verdict.class);
         let is_spot_checked = !is_failure && !done.is_unconfirmed && self.pool.is_spot_checked(seed);
         let run =
-            RunRecord { seed, ..RunRecord::new(plan, &done.result, is_spot_checked, &self.header.identity.known) };
+            RunRecord { seed, is_spot_checked, ..RunRecord::new(plan, &done.result, &self.header.identity.known) };
 
         // Every plan that gets saved needs its own run without faults, even if it replaces another. An unreadable
         // corpus is ignored here, because saving reports it.
@@ -520,7 +528,7 @@ impl ResultHandler<'_> {
             && !run.is_known
             && self.corpus.would_save(plan, &done, self.header).unwrap_or(false)
         {
-            done.blame = blame::run_without_faults(&self.pool, plan, &done.result.verdict, &[])?;
+            done.blame = blame::run_without_faults(&self.pool, plan, &done.result.verdict, blame::NO_DISABLED_CHECKS)?;
         }
 
         let saved = if is_failure { Some(self.save_failure(plan, &done)?) } else { None };

@@ -74,8 +74,8 @@ pub(crate) fn any_plan_file(systems: Systems, path: &Path) -> Result<AnyPlan, Re
     plan.map_err(|error| clarify_plan_error(systems, path, error))
 }
 
-/// Replaces the `error` from reading a plan with a more helpful one if the file is really a system file, or is a plan
-/// for installed programs that this build cannot run.
+/// Returns a more helpful error than `error` for two kinds of file that cannot be read as a plan: a system file, and a
+/// plan for installed programs if this build cannot run them. Otherwise returns `error`.
 fn clarify_plan_error(systems: Systems, path: &Path, error: Refused) -> Refused {
     match TestedSystem::read(systems, path) {
         Ok(Some(tested)) if path.is_file() => {
@@ -134,7 +134,7 @@ fn is_clearly_not_a_plan(text: &str) -> bool {
 }
 
 /// Whether the plan at `path` embeds a system file (the key `system`), although none of this program's systems supports
-/// that key.
+/// that key. That happens in a build that cannot run installed programs.
 fn embeds_unsupported_system_file(systems: Systems, path: &Path) -> bool {
     /// The plan key that holds an embedded system file.
     const KEY: &str = "system";
@@ -254,7 +254,7 @@ pub(crate) fn validate_names<'a>(
     Ok(distinct)
 }
 
-/// Converts an error from writing a failure's plan or report into one that suggests `--out`, and exits with status 2.
+/// Converts an error from writing a failure's plan or report into a usage error (exit status 2) that suggests `--out`.
 pub(crate) fn save_error(error: anyhow::Error) -> anyhow::Error {
     Refused(format!("cannot keep the failure: {error:#}; make room, or name another path with --out")).into()
 }

@@ -1,7 +1,7 @@
 //! The option `--known`, which lists the failures to tolerate for a system that has no system file.
 //!
-//! The entry for a bug is its shrunk plan, with a comment that explains the cause. So no single bug is accepted without
-//! a reproduction and an explanation.
+//! The user names a bug by its shrunk plan, which must have a comment that explains the cause. Tolerating a single bug
+//! therefore requires a reproduction and an explanation.
 
 use std::path::{Path, PathBuf};
 

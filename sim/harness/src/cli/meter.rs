@@ -13,7 +13,7 @@ const OWN_TIME_FIELDS: [usize; 2] = [14, 15];
 const CHILD_TIME_FIELDS: [usize; 2] = [16, 17];
 
 /// Runs a function, and returns its result and the CPU seconds that all threads used meanwhile. The time is at least
-/// one tick, so it is never zero.
+/// one clock tick (10 ms), so it is never zero.
 pub fn timed<T>(run: impl FnOnce() -> T) -> anyhow::Result<(T, f64)> {
     let before = cpu_seconds()?;
     let result = run();

@@ -52,7 +52,8 @@ pub fn hint(text: &str) {
     print_error(&format!("hint: {text}"));
 }
 
-/// Prints lines to standard error, escaped like those of [`print_guarded`]. Write errors are ignored.
+/// Prints lines to standard error. They are escaped, so that neither a terminal nor a CI server interprets them as
+/// commands. Write errors are ignored.
 pub(crate) fn print_error(lines: &str) {
     let _ = anstream::stderr().write_all(text::guarded(lines).as_bytes());
 }

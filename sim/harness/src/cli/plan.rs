@@ -36,7 +36,7 @@ pub struct Args {
 }
 
 /// Runs the `plan` command: prints the plan for `--seed`, or with `--failed-recording` the plan of the first recording
-/// run that has a new failure.
+/// run that has a new failure. A recording run observes the system to find the points at which to inject faults.
 pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let names: Vec<String> = [args.scenario].into_iter().chain(args.of_file).collect();
     let (tested, scenarios) = TestedSystem::from_arguments(systems, &names, &args.paths)?;

@@ -1,7 +1,8 @@
 //! The hidden `reference` command: prints all commands, steps and system file keys as Markdown, to generate
 //! `docs/reference.md`.
 //!
-//! Other pages of the manual cover the keys. So they come last, and `docs/reference.md` ends before them.
+//! Other pages of the manual cover the system file's keys. The output therefore lists the keys last, and
+//! `docs/reference.md` omits that part.
 
 use clap::{Arg, Command};
 

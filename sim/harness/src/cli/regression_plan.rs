@@ -16,12 +16,12 @@ use crate::{
     verdict::{Class, Verdict},
 };
 
-/// The checker name in the verdict of a run that did not meet the conditions of its plan's recorded failure. No real
-/// checker has this name.
+/// The checker name in the verdict of a saved plan's run that says nothing about the recorded failure, for example
+/// because a step that the failure needed had no effect. No real checker has this name.
 pub const NEEDS_MET: &str = "needs-met";
 
-/// The maximum number of other seeds to try for a saved plan if, with its own seed, a step that the failure needed had
-/// no effect. That is common after a fix, which changes all timing.
+/// The maximum number of other seeds to try when a saved plan's run proves nothing, because a step that the recorded
+/// failure needed had no effect. That is common after a fix, which changes all timing.
 pub const RETRY_SEEDS: usize = 5;
 
 /// The advice that ends the verdict's message if a run passed without meeting the conditions of its plan's recorded
@@ -65,8 +65,9 @@ struct Rejection {
 impl RegressionPlan {
     /// Prepares a saved plan to run with the system file, images and releases that it was saved with.
     pub fn pinned(plan: &AnyPlan) -> Self {
-        let failure = Some(plan.recorded_failure()).filter(|failure| failure.verdict.class.is_violation());
-        let failure = failure.map(|failure| (failure, plan.recorded_needs()));
+        let recorded = plan.recorded_failure();
+        let is_violation = recorded.verdict.class.is_violation();
+        let failure = if is_violation { Some((recorded, plan.recorded_needs())) } else { None };
         Self {
             plan: AnyPlan { recorded: None, ..plan.clone() },
             failure,
@@ -75,8 +76,9 @@ impl RegressionPlan {
         }
     }
 
-    /// Prepares a saved plan as a regression test for another build. Unlike [`Self::pinned`], it also sets conditions
-    /// for a pass if the plan has no recorded outcome, by deriving them from the plan's text.
+    /// Prepares a saved plan as a regression test for another build. A pass counts only under the conditions of the
+    /// plan's recorded failure. Unlike [`Self::pinned`], this also sets conditions for a plan without a recorded
+    /// outcome, by deriving them from the plan's text.
     fn for_other_build(plan: &AnyPlan) -> Self {
         let mut regression = Self::pinned(plan);
         if plan.recorded.is_none() {
@@ -110,11 +112,11 @@ impl RegressionPlan {
         Ok(Self { plan, differences, changed_settings, ..regression })
     }
 
-    /// Drops the conditions for a pass that another reproduction of the failure did without. `other` holds the
-    /// conditions of that reproduction.
+    /// Relaxes the conditions that a pass must meet, after another run reproduced the failure under the conditions
+    /// `other`. A condition that this run lacked is not needed for the failure, so it is dropped.
     ///
-    /// Plans from earlier releases record no needed steps. They adopt the steps of the first reproduction, which
-    /// `is_first` marks.
+    /// Plans from earlier releases record no needed steps. Such a plan adopts the steps in `other` if `is_first` says
+    /// that this is the first reproduction.
     pub fn narrow_needs(&mut self, other: Needs, is_first: bool) {
         let Some((_, needs)) = &mut self.failure else { return };
         if is_first && needs.steps.is_empty() {
@@ -133,8 +135,8 @@ impl RegressionPlan {
         AnyPlan { seed, ..self.plan.clone() }
     }
 
-    /// Returns a line for each thing that a passing run does not show about the recorded failure. The text is empty if
-    /// the run did not pass, or there is no such failure.
+    /// Returns the warnings to print after a passing run: a line for each thing that the pass does not show about the
+    /// recorded failure. The text is empty if the run did not pass, or there is no such failure.
     pub fn caveats(&self, result: &RunResult) -> String {
         if self.failure.is_none() || result.verdict.class != Class::Pass {
             return String::new();
@@ -161,11 +163,11 @@ impl RegressionPlan {
         result.verdict.class == Class::Unarmed && result.stats.idle_steps.iter().any(|idle| is_needed(&idle.step))
     }
 
-    /// Changes a run's verdict to `unarmed` if it says nothing about whether the recorded failure is fixed. The new
-    /// verdict's message explains why.
+    /// Changes a run's verdict to `unarmed` (proves nothing) if the run says nothing about whether the recorded failure
+    /// is fixed. The new verdict's message explains why.
     ///
-    /// That applies to a pass that did not meet the failure's conditions, or in which `known` accepted the recorded
-    /// failure, and to a run that a different known failure ended early.
+    /// That applies in three cases: a pass did not meet the failure's conditions; the recorded failure occurred, but
+    /// the `known` list accepted it; or a different known failure ended the run early.
     pub fn validate_pass(&self, result: &mut RunResult) {
         let Some((failure, needs)) = &self.failure else { return };
         let rejection = if result.verdict.class == Class::Pass {
@@ -209,8 +211,9 @@ impl RegressionPlan {
         Some(Rejection { detail, may_hide_failure: has_new_excuse || may_lack_test_case })
     }
 
-    /// Rejects a run that ended in a known failure other than the recorded one, because it may have stopped before
-    /// reaching the bug. Returns `None` for any other run that did not pass.
+    /// Returns why a run that did not pass is no test of the recorded failure, or `None` if its verdict stands. A run
+    /// is no test if it ended in a different failure that the user listed as known, because it may have stopped before
+    /// reaching the bug.
     fn check_other_failure(&self, failure: &RecordedFailure, result: &RunResult) -> Option<Rejection> {
         let known = &self.plan.body.known_failures;
         if self.is_reproduced_by(&result.verdict) || !known::accepts(known, &self.plan, result) {
@@ -223,8 +226,8 @@ impl RegressionPlan {
         })
     }
 
-    /// Describes each excuse (an event that relaxes a checker) that could hide the recorded failure, and that occurred
-    /// in this run but not in the recorded one.
+    /// Returns a clause for each event that relaxed a checker (an *excuse*, such as a full disk) and so could hide the
+    /// recorded failure. Excuses that the original failing run also had are left out.
     fn new_excuses(&self, failure: &RecordedFailure, needs: &Needs, result: &RunResult) -> Vec<String> {
         let system = self.plan.system;
         let new = result.evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));

@@ -138,12 +138,16 @@ impl Args {
 /// brackets, because depending on `tracing-subscriber` would pull unoptimised code into this crate; see the `sim`
 /// profile.
 fn parse_log_filter(text: &str) -> Result<String, String> {
-    /// The level names, which the error message lists, followed by the other spellings that a filter may use.
+    /// The number of level names at the start of `LEVELS`. The error message lists only these.
+    const NAMED_LEVELS: usize = 6;
+    /// The level names, followed by the other spellings that a filter may use.
     const LEVELS: [&str; 13] = ["off", "error", "warn", "info", "debug", "trace", "", "0", "1", "2", "3", "4", "5"];
     let after_fields = text.rsplit(']').next().unwrap_or_default();
     let mut levels = after_fields.split(',').filter_map(|directive| Some(directive.split_once('=')?.1.trim()));
     match levels.find(|level| !LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level))) {
-        Some(level) => Err(format!("`{text}` is not a log filter: `{level}` is none of {}", LEVELS[..6].join(", "))),
+        Some(level) => {
+            Err(format!("`{text}` is not a log filter: `{level}` is none of {}", LEVELS[..NAMED_LEVELS].join(", ")))
+        }
         None => Ok(text.to_owned()),
     }
 }
@@ -207,8 +211,8 @@ fn json_entry(file: &Path, differences: Option<&[String]>, runs: Vec<Value>, ass
     })
 }
 
-/// Runs each of `regressions` with all `seeds`, and reports how many fail. `saved` holds the same plans as they were
-/// read from their files. Returns the exit status, and the entries for `--json`.
+/// Runs each plan in `regressions` with all `seeds`, and reports how many fail. `saved` holds the same plans as they
+/// were read from their files. Returns the exit status, and the entries for `--json`.
 fn run_seeds(
     args: &Args,
     system: &'static AnySystem,
@@ -229,8 +233,11 @@ fn run_seeds(
             output::print(&(text + &regression.difference_lines()));
         }
 
-        let mut runs =
-            SeedRuns::new(regression, args.pool.pool(system, true).with_directory_listing(&regression.plan), args.json);
+        let mut runs = SeedRuns::new(
+            regression,
+            args.pool.confirming_pool(system).with_directory_listing(&regression.plan),
+            args.json,
+        );
         let include_own_seed = args.present || regression.failure.is_some();
         runs.run_seeds(seeds, include_own_seed, args.fail_fast)?;
         runs.retry_missed_steps()?;
@@ -238,9 +245,10 @@ fn run_seeds(
         if args.json {
             entries.push(json_entry(file, None, runs.take_json(), &runs.assess()));
         } else {
-            runs.report(true)?;
+            let show_inconclusive = true;
+            runs.report(show_inconclusive)?;
         }
-        runs.warn_about_prefixes();
+        runs.warn_about_loose_matches();
         assessments.push(runs.assess());
     }
     Ok((Assessment::combined_status(&assessments), entries))
@@ -262,7 +270,8 @@ fn run_once(
     let (pool, results) = run_plans(args, system, &plans)?;
 
     let build = LazyCell::new(campaign::build_id);
-    // Comparisons and `--bisect` contribute to `worst`. The other plans are combined at the end, from `assessments`.
+    // `worst` is the status of the plans that are compared with a recorded outcome, or that run with `--bisect`. The
+    // statuses of the other plans are combined at the end, from `assessments`.
     let mut worst = exit::PASSED;
     let mut assessments = Vec::new();
     let mut entries = Vec::new();
@@ -294,13 +303,16 @@ fn run_once(
             continue;
         }
 
-        let mut runs = SeedRuns::new(regression, args.pool.pool(system, true).with_directory_listing(plan), args.json);
+        let mut runs =
+            SeedRuns::new(regression, args.pool.confirming_pool(system).with_directory_listing(plan), args.json);
         done.number = plan.seed;
         runs.add(done);
         if plan.recorded.is_none() && !args.is_for_one_run() {
             let has_retried = runs.retry_missed_steps()?;
             if has_retried && !args.json {
-                runs.report(false)?;
+                // `report_run` already printed the inconclusive run.
+                let show_inconclusive = false;
+                runs.report(show_inconclusive)?;
             }
         }
 
@@ -335,7 +347,7 @@ fn run_plans(
     // If the user watches the run, a failure is not rerun to confirm it, because that would print the same log again.
     let is_watched = args.log.is_some() || args.stop_at.is_some();
     let log_filter = Some(&*Box::leak(Box::new(args.filter.clone())));
-    let pool = args.pool.pool(system, !is_watched).with_directory_listing(&plans[0]);
+    let pool = Pool { confirm_failures: !is_watched, ..args.pool.pool(system) }.with_directory_listing(&plans[0]);
     let mut pool = Pool { forward_stderr: is_watched, log_filter, collect_report: system.needs_system_file, ..pool };
     if args.stop_at.is_some() {
         pool.run_timeout = DEBUGGER_TIMEOUT;
@@ -359,8 +371,8 @@ fn run_plans(
 
 /// Prints the report of one replayed run, unless `--json` is given.
 ///
-/// It also does the extra runs that the report needs: for a violation, the control run (the same plan without faults),
-/// whose result it stores in `done`, and the run for `--timeline`.
+/// It also does the extra runs that the report needs. After a violation, it runs the same plan without faults, and
+/// stores the result in `done.blame`. With `--timeline`, it runs the plan again to collect the timeline.
 fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut FinishedJob) -> anyhow::Result<()> {
     let ReplayedRun { plan, regression, .. } = *replayed;
     let verdict = &done.result.verdict;
@@ -373,10 +385,11 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Fi
     known::warn_about_loose_matches(known, done.result.evidence.known_fingerprints().chain(accepted));
 
     if !args.bisect {
-        // The control run never waits for a debugger, so it gets the ordinary timeout.
-        let run_timeout = args.pool.pool(pool.system, false).run_timeout;
+        // The run without faults never waits for a debugger, so it gets the ordinary timeout.
+        let run_timeout = args.pool.pool(pool.system).run_timeout;
         let control_pool = Pool { log_filter: None, run_timeout, ..pool };
-        let run_control = || campaign::blame::run_without_faults(&control_pool, plan, verdict, &[]);
+        let run_control =
+            || campaign::blame::run_without_faults(&control_pool, plan, verdict, campaign::blame::NO_DISABLED_CHECKS);
         done.blame = progress::during("running the plan without its faults", run_control)?;
     }
     if args.timeline {
@@ -408,8 +421,8 @@ fn refuse_several_runs(args: &Args) -> Result<(), input::Refused> {
     }
 }
 
-/// Rejects an `--only` name that matches no machine in any of the plans, because it would filter out everything.
-/// `operator` and `plan` are always accepted.
+/// Rejects an `--only` name that matches no machine in any of the plans, because it would filter out everything. Two
+/// names are always accepted: `operator`, the machine that runs admin commands, and `plan`.
 fn refuse_unknown_machines(names: &[String], plans: &[RegressionPlan]) -> Result<(), input::Refused> {
     let machines = plans.iter().flat_map(|regression| &regression.plan.body.endpoints).map(String::as_str);
     let known: Vec<&str> = machines.chain(["operator", "plan"]).collect();

@@ -65,12 +65,12 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
     input::out_file("--out", &out)?;
     interrupt::listen()?;
 
-    let pool = args.pool.pool(plan.system, false);
+    let pool = args.pool.pool(plan.system);
     let Some((result, history)) = comparison_runs::run_with_history(&pool, &plan)? else {
         return Ok(exit::INTERRUPTED);
     };
     let comparisons = comparison_runs::run_all(&pool, &plan, &result, &history, None)?;
-    let blame = blame::run_without_faults(&pool, &plan, &result.verdict, &[])?;
+    let blame = blame::run_without_faults(&pool, &plan, &result.verdict, blame::NO_DISABLED_CHECKS)?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
@@ -80,7 +80,8 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
 }
 
 /// Renders the HTML report of one run, and writes it to `out`. `plan_file` is the path of the saved plan, for the
-/// commands that the report suggests.
+/// commands that the report suggests. `others` holds the runs of variations of the plan, and `blame` the result of its
+/// run without faults.
 pub fn write_html(
     out: &Path,
     plan_file: &Path,

@@ -50,8 +50,8 @@ use crate::{
     verdict::Class,
 };
 
-/// The number of jobs that `run` searches for a plan that can be generated without a preliminary recording run. It
-/// starts with that plan, so that the first verdict comes soon.
+/// `run` picks its first job among this many. It prefers a job whose plan needs no slow recording run (a preliminary
+/// run that finds the points at which to inject faults), so that the first verdict comes soon.
 const FIRST_JOB_CANDIDATES: u64 = 200;
 
 /// The text below the options in `run --help`, which lists the exit statuses.
@@ -122,14 +122,14 @@ pub struct PoolArgs {
 }
 
 impl PoolArgs {
-    /// Returns the settings of a worker pool for `system`, with `--jobs` and `--run-timeout` applied. With `confirm`,
-    /// the pool reruns each failure in a fresh process.
-    pub fn pool(&self, system: &'static AnySystem, confirm: bool) -> Pool {
+    /// Returns the settings of a worker pool for `system`, with `--jobs` and `--run-timeout` applied. The pool runs
+    /// each plan once, even if it fails.
+    pub fn pool(&self, system: &'static AnySystem) -> Pool {
         Pool {
             system,
             workers: jobs(self.jobs),
             run_timeout: self.run_timeout.map_or(system.run_timeout, Nanos::duration),
-            confirm_failures: confirm,
+            confirm_failures: false,
             spot_check_one_in: 0,
             forward_stderr: false,
             leak_entropy: false,
@@ -139,6 +139,12 @@ impl PoolArgs {
             deadline: None,
             extra_env: None,
         }
+    }
+
+    /// Returns the settings of a worker pool that reruns each failure in a fresh process, to check that it reproduces.
+    /// `--jobs` and `--run-timeout` are applied.
+    pub fn confirming_pool(&self, system: &'static AnySystem) -> Pool {
+        Pool { confirm_failures: true, ..self.pool(system) }
     }
 }
 
@@ -204,7 +210,7 @@ pub(super) fn run_scenarios(jobs: &Jobs<'_>) -> anyhow::Result<Summary> {
     let skips_seeds =
         matches!(jobs.kind, RunKind::StandaloneTest(test) if test.baseline().reason_to_skip_seeds.is_some());
     let results = if skips_seeds { Results::default() } else { run_all(jobs, first)? };
-    // The summary needs only the setup, which every plan shares, including a failed recording run.
+    // The summary needs only the system file. Every plan contains it, including that of a failed recording run.
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
     Ok(Summary::new(&setup, results, jobs.kind, &jobs.args.out))
 }
@@ -233,8 +239,8 @@ impl<'a> Jobs<'a> {
         Ok(Self { tested, args, kind, scenarios, seeds, generate: GenerateOptions { defects }, server })
     }
 
-    /// Prints the size of the search, such as "2 scenarios × 20 seeds". Prints nothing with `--json`, or for a
-    /// standalone test.
+    /// Prints the size of the search, such as "2 scenarios × 20 seeds". Prints nothing with `--json`, or for a user's
+    /// test suite that runs by itself.
     pub(super) fn announce(&self) {
         if !self.args.json && matches!(self.kind, RunKind::System) {
             let scenarios = counted(self.scenarios.len() as u64, "scenario");
@@ -259,15 +265,15 @@ impl<'a> Jobs<'a> {
         }
     }
 
-    /// Generates the plan for a job number. The error holds the recording run that failed, if generating the plan
-    /// needed one.
+    /// Generates the plan for a job number. That may need a recording run, which finds the points at which to inject
+    /// faults. If that run fails, the error holds its plan.
     fn plan(&self, number: u64) -> PlanningResult {
         let (scenario, seed) = self.scenario_and_seed(number);
         self.tested.try_plan(scenario, seed, &self.generate)
     }
 
-    /// Returns the number of the job to run first. If possible, that is one whose plan needs no recording run, so that
-    /// the user soon sees a verdict.
+    /// Returns the number of the job to run first. If possible, that is a job whose plan can be generated without a
+    /// slow preliminary run, so that the user soon sees a verdict.
     fn first_job(&self) -> u64 {
         // `--fail-fast` reports the lowest seed that fails, so it must keep the order.
         if self.args.fail_fast || !self.tested.focus().is_empty() {
@@ -280,8 +286,8 @@ impl<'a> Jobs<'a> {
     }
 }
 
-/// The lowest-numbered job so far that failed with a given fingerprint. Only this one gets control runs after the
-/// search.
+/// The lowest-numbered job so far that failed with a given fingerprint. After the last job, only this one is rerun
+/// without its faults, and with just the failing group of its steps.
 struct FirstFailure {
     number: u64,
     /// The data for its HTML report. It is dropped for the other failures with this fingerprint.
@@ -290,8 +296,8 @@ struct FirstFailure {
 
 /// Runs all jobs, beginning with the job numbered `first`, and saves each failure immediately.
 ///
-/// Afterwards, it examines the first failure of each new fingerprint: it tries the failing round by itself, and runs
-/// the plan without faults.
+/// Afterwards, it examines the first failure of each new fingerprint: it tries the failing round (a group of steps) as
+/// a shorter plan, and runs the plan without faults.
 fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     let Jobs { tested, args, .. } = *jobs;
     let system = tested.system;
@@ -299,9 +305,9 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
     let bar = progress::bar(total);
     let build = LazyCell::new(campaign::build_id);
-    let pool = Pool { collect_report: true, ..args.pool.pool(system, true) };
+    let pool = Pool { collect_report: true, ..args.pool.confirming_pool(system) };
     let pool = tested.setup().map_or(pool, |setup| pool.with_directory_listing(setup));
-    let runs = PlanRunner {
+    let runner = PlanRunner {
         pool,
         options,
         generate_plan: &|number| jobs.plan(number),
@@ -314,7 +320,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     // The range is empty if there are no jobs at all.
     let first_number = (first..total).take(1);
     let mut numbers = first_number.chain((0..total).filter(|number| *number != first));
-    results.has_failed_setup = runs.run(&mut numbers, &mut |plan, mut done| {
+    results.setup_failed = runner.run(&mut numbers, &mut |plan, mut done| {
         let number = done.number;
         let class = done.result.verdict.class;
         results.tally.add(&plan, &done.result);
@@ -356,7 +362,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
         let stops = (args.fail_fast && !failure.is_known()) || matches_until;
         results.failures.insert(number, failure);
         bar.set_message(format!("{} failed", results.failures.len()));
-        // While this guard lives, it stops the recording runs that other threads do for further plans.
+        // While this guard lives, other threads abort the preliminary runs with which they generate further plans.
         cancellation = stops.then(interrupt::Cancellation::begin);
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
@@ -402,15 +408,15 @@ fn try_next_hints(systems: Systems, system: &AnySystem) -> String {
     format!("\nTry next:\n{}", steps.iter().map(line).collect::<String>())
 }
 
-/// Selects the scenarios for `run`, without duplicates. These are `names` if the user gave any. Otherwise they are
-/// random plans with `--focus`, the scenarios that re-enact `defects`, or the default scenarios.
+/// Selects the scenarios for `run`, without duplicates. The first of these that applies wins: the `names` that the user
+/// gave, random plans if there is a `--focus`, the scenarios that re-enact `defects`, and the default scenarios.
 fn choose_scenarios(
     tested: &TestedSystem,
     mut names: Vec<&'static str>,
     defects: &[String],
 ) -> Result<Vec<&'static str>, input::Refused> {
     let system = tested.system;
-    // With `--focus`, focused random plans replace the scenarios of the system file's admin tables.
+    // With `--focus`, focused random plans replace the scenarios that the system file's `[admin.NAME]` sections define.
     if names.is_empty() && !tested.focus().is_empty() {
         return Ok(vec![system.swarm()]);
     }
@@ -421,7 +427,8 @@ fn choose_scenarios(
     if names.is_empty() {
         for defect in defects {
             let refused = || input::Refused(format!("no scenario re-enacts the defect `{defect}`; name a scenario"));
-            names.push(system.scenario_for_defect(defect).ok_or_else(refused)?.0);
+            let (scenario, _) = system.scenario_for_defect(defect).ok_or_else(refused)?;
+            names.push(scenario);
         }
     }
     let mut seen = BTreeSet::new();

@@ -45,12 +45,12 @@ Exit status:
   3    the plan does not fail in the same way twice, or does not fail because of the system
   130  interrupted; the smallest plan so far is written";
 
-/// The minimum time for the comparison runs in a shrunk plan's HTML report. They get half of the shrink budget if that
-/// is more, but never run past the pool's deadline.
+/// The minimum time for running the variations of a shrunk plan that its HTML report shows. These runs get half of the
+/// shrink budget if that is more, but never continue past the pool's deadline.
 const REPORT_TIME_MIN: Duration = Duration::from_secs(20);
 
-/// The last phase of shrinking makes faults wait for an event instead of a time. The time left after the initial
-/// shortcuts is divided by this number, and that part is reserved for it.
+/// Shrinking reserves one part in this many of its remaining time for its last phase. That phase makes faults wait for
+/// an event instead of a fixed time, so that the plan survives changes in timing.
 const ANCHORING_TIME_DIVISOR: u32 = 5;
 
 /// The checker name in the placeholder verdict of a run that an interruption or the end of the budget stopped.
@@ -87,10 +87,10 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     interrupt::listen()?;
 
     let began = Instant::now();
-    let ends = began + args.budget.duration();
+    let deadline = began + args.budget.duration();
     let mut shrinker = Shrinker {
-        pool: Pool { deadline: Some(ends), ..args.pool.pool(plan.system, false).with_directory_listing(&plan) },
-        deadline: ends,
+        pool: Pool { deadline: Some(deadline), ..args.pool.pool(plan.system).with_directory_listing(&plan) },
+        deadline,
     };
     let (first, _) = progress::during("reproducing the failure", || shrinker.reproduce(&plan))?;
     if interrupt::happened() {
@@ -103,9 +103,9 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         return Ok(exit::PASSED);
     }
 
-    // Reserve time to verify the result in a fresh process. That takes at most as long as the runs so far, so reserve
-    // that plus a quarter, but no more than half of the remaining time.
-    shrinker.deadline -= (began.elapsed() * 5 / 4).min(ends.saturating_duration_since(Instant::now()) / 2);
+    // Reserve time to verify the result in a fresh process. Verifying takes at most as long as the runs so far. So
+    // reserve their duration plus a quarter, but no more than half of the remaining time.
+    shrinker.deadline -= (began.elapsed() * 5 / 4).min(deadline.saturating_duration_since(Instant::now()) / 2);
     if !first.verdict.class.is_violation() {
         output::print(&format!("{}: {file}\n{}", first.verdict.class, why_not_shrinkable(plan.system, &first)));
         return Ok(if first.verdict.class == Class::Pass { exit::PASSED } else { exit::VOID });
@@ -120,7 +120,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
 
     let ShrunkPlan { plan: smallest, result, .. } = &shrunk;
     let progress = progress_line(&shrunk, plan.body.steps.len());
-    let explanation = any_failure::explanation_with_depth(smallest, result, Depth::Until(ends));
+    let explanation = any_failure::explanation_with_depth(smallest, result, Depth::Until(deadline));
     output::print_guarded(&format!(
         "{smallest}\n{}. {}\n{explanation}{progress}\nReproduce: {} replay {}\n{page}",
         any_failure::outcome_label(result.verdict.class, &result.verdict.check),
@@ -186,7 +186,8 @@ pub struct ShrunkPlan {
 
 impl ShrunkPlan {
     /// Writes the HTML report beside the shrunk plan's file, and returns the "Report:" line that names it. `budget` is
-    /// that of the search. Does nothing if the plan was not verified.
+    /// the time limit that shrinking had. Returns an empty string, and writes nothing, if the plan was not verified in
+    /// a fresh process.
     pub fn write_page(&self, pool: &Pool, plan_file: &Path, budget: Duration) -> anyhow::Result<String> {
         let Some(history) = &self.history else { return Ok(String::new()) };
         let deadline = Instant::now() + REPORT_TIME_MIN.max(budget / 2);
@@ -199,7 +200,12 @@ impl ShrunkPlan {
         };
 
         let page = plan_file.with_extension("html");
-        let blame = campaign::blame::run_without_faults(pool, &self.plan, &self.result.verdict, &[])?;
+        let blame = campaign::blame::run_without_faults(
+            pool,
+            &self.plan,
+            &self.result.verdict,
+            campaign::blame::NO_DISABLED_CHECKS,
+        )?;
         report::write_html(&page, plan_file, &self.plan, &self.result, history, &comparisons, blame.as_ref())?;
         Ok(format!("Report:    {}{timeout_note}\n", page.display()))
     }
@@ -243,7 +249,7 @@ pub struct Shrinker {
     pub deadline: Instant,
 }
 
-/// A smaller plan to try, after a description of the simplification for the progress bar.
+/// A description of one simplification, for the progress bar, and the smaller plan to try.
 type Candidate = (String, AnyPlan);
 
 /// The outcome of running a batch of candidate plans during shrinking.
@@ -259,14 +265,17 @@ impl Shrinker {
     /// Runs a plan, and repeats a failure in a second process. Returns the result, and the data for its HTML report. If
     /// the two runs differ, or the run is interrupted, the class is `harness`.
     pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
-        self.run_for_report(plan, true)
+        let confirm = true;
+        self.run_for_report(plan, confirm)
     }
 
-    /// Reproduces the failure of the plan to shrink, and checks that it is deterministic. One run is enough if its
-    /// trace matches the recorded one, which another process computed.
+    /// Reproduces the failure of the plan to shrink, and checks that it is deterministic. Returns the result, and the
+    /// data for its HTML report. One run is enough if its trace hash matches the one recorded in the plan, because
+    /// another process computed that.
     fn reproduce(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
         let Some(recorded) = &plan.recorded else { return self.run_confirmed(plan) };
-        let (result, history) = self.run_for_report(plan, false)?;
+        let confirm = false;
+        let (result, history) = self.run_for_report(plan, confirm)?;
         let needs_no_second_run = result.verdict.trace == recorded.trace || !result.verdict.class.is_violation();
         if needs_no_second_run { Ok((result, history)) } else { self.run_confirmed(plan) }
     }
@@ -279,7 +288,7 @@ impl Shrinker {
         // A result may contain its plan. Drop the recorded outcome, as the candidates do, so that results stay
         // comparable.
         let plan = AnyPlan { recorded: None, ..plan.clone() };
-        let mut job = Job::new(0, &plan);
+        let mut job = Job::single(&plan);
         // With `confirm`, the pool collects the report's data in the second run.
         job.options.report = !confirm;
         pool.run(std::iter::once(job), |done| {
@@ -289,11 +298,12 @@ impl Shrinker {
         Ok(finished.unwrap_or_else(|| (RunResult::harness(INTERRUPTED_CHECK, "the run was interrupted"), None)))
     }
 
-    /// Shrinks `plan`, whose run gave the violation `first`. Calls `on_better` with each improvement, so that the
-    /// caller can save it.
+    /// Shrinks `plan`, and returns the smallest plan found. `first` is the result of the failing run of `plan`. Calls
+    /// `on_better` with each improvement, so that the caller can save it.
     ///
-    /// The search first tries the system's shortcuts, then the general simplifications, and last ties the faults to
-    /// events. It returns an error if the final plan gives a different trace in a fresh process.
+    /// The search first tries the shorter plans that the system suggests, and then general simplifications. Last, it
+    /// makes faults wait for events instead of fixed times. It returns an error if the final plan gives a different
+    /// trace in a fresh process.
     pub fn search(
         &self,
         plan: &AnyPlan,
@@ -331,7 +341,8 @@ impl Shrinker {
 
         // Each candidate ran only once, in a worker that had run others before. The result must also reproduce in a
         // fresh process.
-        match progress::during("verifying the smallest plan", || self.run_for_report(&best.plan, false))? {
+        let confirm = false;
+        match progress::during("verifying the smallest plan", || self.run_for_report(&best.plan, confirm))? {
             (result, history) if best.result.is_repeated_by(&result) => Ok(ShrunkPlan { result, history, ..best }),
             _ if self.pool.is_over() => Ok(ShrunkPlan { is_done: false, ..best }),
             _ => anyhow::bail!("the shrunk plan gives another trace in a fresh process:\n{}", best.plan),
@@ -339,10 +350,10 @@ impl Shrinker {
     }
 
     /// Applies the general simplifications to `best` until none is left or time runs out: fewer steps, shorter times
-    /// and default knobs. Calls `on_better` with each improvement.
+    /// and default settings. Calls `on_better` with each improvement.
     ///
-    /// For a system file, it finally undoes the changes after the last removed step if they make the failure clearly
-    /// rarer.
+    /// Shorter times and default settings can make the failure rarer. For a system file, this therefore compares the
+    /// final plan with the first one that had as few steps, and goes back to that plan if it fails clearly more often.
     fn simplify(
         &self,
         best: &mut ShrunkPlan,
@@ -351,7 +362,7 @@ impl Shrinker {
     ) -> anyhow::Result<()> {
         let system = best.plan.system;
         let mut search = system.typed.start_shrinking(&best.plan);
-        // The first plan that had as few steps as the best one, and its result.
+        // The first plan that had as few steps as the best one, before its times and settings were tidied up.
         let mut untidy_plan = best.plan.clone();
         let mut untidy_result = best.result.clone();
         loop {
@@ -364,8 +375,9 @@ impl Shrinker {
             best.attempts += batch.attempts;
             match batch.reproduced {
                 Some((position, result)) => {
-                    let (what, plan) = candidates.into_iter().nth(position).expect("the position is below the length");
-                    bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
+                    let (change, plan) =
+                        candidates.into_iter().nth(position).expect("the position is below the length");
+                    bar.set_message(format!("{} steps: {change}", plan.body.steps.len()));
                     search.report_result(Some(position));
                     if plan.body.steps.len() < best.plan.body.steps.len() {
                         untidy_plan = plan.clone();
@@ -382,8 +394,8 @@ impl Shrinker {
 
         bar.set_message("comparing failure rates");
         // Without a system file, `confirm` can run many seeds cheaply, so the failure rate does not matter.
-        let has_choice = system.needs_system_file && untidy_plan.to_string() != best.plan.to_string();
-        if has_choice && self.fails_more_often(&untidy_plan, &best.plan, &best.result)? {
+        let should_compare_rates = system.needs_system_file && untidy_plan.to_string() != best.plan.to_string();
+        if should_compare_rates && self.fails_more_often(&untidy_plan, &best.plan, &best.result)? {
             best.plan = untidy_plan;
             best.result = untidy_result;
         }
@@ -392,8 +404,8 @@ impl Shrinker {
 
     /// Runs the candidates, and replaces `best` with the first that reproduces its failure. Returns whether one did.
     ///
-    /// Skips duplicates, and candidates whose text is in `rejected`. On success, it adds the candidates before the
-    /// adopted one to `rejected`.
+    /// `rejected` holds the texts of plans that are known not to reproduce the failure. These are skipped, as are
+    /// duplicates. On success, the candidates before the adopted one are added to `rejected`.
     fn adopt_first(
         &self,
         mut candidates: Vec<Candidate>,
@@ -412,8 +424,8 @@ impl Shrinker {
         let Some((position, result)) = batch.reproduced else { return Ok(false) };
 
         rejected.extend(candidates[..position].iter().map(|(_, plan)| plan.to_string()));
-        let (what, plan) = candidates.swap_remove(position);
-        bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
+        let (change, plan) = candidates.swap_remove(position);
+        bar.set_message(format!("{} steps: {change}", plan.body.steps.len()));
         best.plan = plan;
         best.result = result;
         Ok(true)
@@ -449,16 +461,17 @@ impl Shrinker {
         Ok(BatchResult { reproduced, attempts })
     }
 
-    /// Returns the pool for running candidates. If the pool aborts runs at a deadline, that becomes the search's
-    /// deadline. Otherwise, runs in progress may finish.
+    /// Returns the pool for running candidates. A pool that has a deadline aborts candidates at the search's deadline
+    /// instead. A pool without a deadline lets runs in progress finish.
     fn candidate_pool(&self) -> Pool {
-        Pool { deadline: self.pool.deadline.map(|_| self.deadline), ..self.pool }
+        let deadline = if self.pool.deadline.is_some() { Some(self.deadline) } else { None };
+        Pool { deadline, ..self.pool }
     }
 }
 
 /// Whether a candidate's run has the same verdict class and fingerprint as `wanted`. If `wanted` reached all its
-/// triggers (the events that a pass must reach), the candidate must too, or it would prove nothing as a regression test
-/// after the fix.
+/// triggers (the events that a pass must reach), the candidate must reach them too. Otherwise it would prove nothing as
+/// a regression test after the fix.
 fn is_same_failure(result: &RunResult, wanted: &RunResult) -> bool {
     result.verdict.class == wanted.verdict.class
         && result.verdict.fingerprint == wanted.verdict.fingerprint

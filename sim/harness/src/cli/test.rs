@@ -29,8 +29,8 @@ use crate::{
 /// The maximum number of failing seeds that a test's summary lists.
 const SEEDS_SHOWN: usize = 8;
 
-/// The number of seeds that must all fail before a failure that occurs only in the simulation is blamed on the
-/// simulation. Fewer seeds could all have hit a real race.
+/// If a test fails with every seed but passes outside the simulation, the simulation is blamed only after at least this
+/// many seeds. Fewer seeds could all have hit a real race.
 const BLAME_SIMULATION_SEEDS_MIN: usize = 10;
 
 /// The arguments for the runs of a test.
@@ -70,7 +70,7 @@ impl Args {
         self.server.server()?;
         input::out_folder("--out", &self.out)?;
         interrupt::listen()?;
-        Ok(self.pool.pool(system, false).run_timeout)
+        Ok(self.pool.pool(system).run_timeout)
     }
 }
 
@@ -90,12 +90,12 @@ pub enum Always {
     Unknown(String),
 }
 
-/// Adapts the callback of the released [`run()`] function to [`Experiments`]. That function has no baseline runs, and
-/// does not search for delays.
+/// Adapts the callback of the released [`run()`] function to [`Experiments`]. That function does not compare the test
+/// with a run outside the simulation first, and does not search for the smallest delays.
 struct CallbackExperiments<S: System> {
     /// Determines why the test failed with every seed, from the first failing run.
     diagnose: fn(&Plan<S>, &Outcome) -> Always,
-    /// Always empty.
+    /// Always empty, because no runs precede the seeds.
     baseline: Baseline,
 }
 
@@ -115,7 +115,7 @@ impl<S: System> Experiments for CallbackExperiments<S> {
 
 /// Runs the plans for `setup` with each seed, prints the results, and returns the exit status.
 ///
-/// For a standalone test, pass `diagnose`, which is called if every seed fails to determine why.
+/// For a user's test suite that runs by itself, pass `diagnose`. If every seed fails, it is called to determine why.
 pub fn run<S: System>(
     setup: S::Setup,
     args: Args,
@@ -127,7 +127,7 @@ pub fn run<S: System>(
 }
 
 /// Runs the plans for a type-erased `setup` with each seed, prints the results, and returns the exit status.
-/// `experiments` diagnoses the failures of a standalone test, and is `None` for a system under faults.
+/// `experiments` diagnoses the failures of a user's test suite, and is `None` for a system under faults.
 #[doc(hidden)]
 pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiments>) -> anyhow::Result<u8> {
     let Args { seed, seeds, pool, fail_fast, out, verbose, json, server } = args;
@@ -154,15 +154,16 @@ pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiment
     run::report(&jobs, run::run_scenarios(&jobs)?)
 }
 
-/// The overall result of a standalone test suite, from which `test` reports whether it passes, is flaky or always
-/// fails.
+/// The overall result of a user's test suite, from which `test` reports whether it passes, is flaky or always fails.
 pub(super) struct TestConclusion {
     /// The seeds with which the test had a failure that is not known.
     pub failed_seeds: Vec<u64>,
     /// The number of seeds with which the test passed.
     pub passed: u64,
-    /// The diagnosis if the test failed with every seed, or if the baseline showed that running seeds is pointless.
+    /// The diagnosis if the test failed with every seed, or if the runs before the seeds showed that running seeds is
+    /// pointless.
     pub always: Option<Always>,
+    /// Whether the user stopped the command with Ctrl-C or SIGTERM.
     pub is_interrupted: bool,
     /// The number of test cases that the seeds cannot check, because the simulation or its isolation from the host
     /// breaks them.
@@ -174,8 +175,8 @@ pub(super) struct TestConclusion {
 }
 
 impl TestConclusion {
-    /// Whether the simulation caused the failures, so that they say nothing about the test. If only a few seeds ran,
-    /// they may all have hit one real race, so that is not enough.
+    /// Whether the simulation caused the failures, so that they say nothing about the test. Passing outside the
+    /// simulation shows that only if many seeds failed, because a few may all have hit one real race.
     pub fn blames_simulation(&self) -> bool {
         match self.always {
             Some(Always::Lacks(_)) => true,

@@ -39,8 +39,9 @@ impl Paths {
             .map_err(Refused)
     }
 
-    /// Fills in each directory that the command line omits from the saved `plan`, unless the new system file `setup`
-    /// names release directories itself. Otherwise, moving the plan to that file would silently test another release.
+    /// Returns these release directories, with any that the command line omits taken from the saved `plan`. Without
+    /// that, moving the plan to the new system file `setup` would silently test another release. Nothing is taken from
+    /// the plan if `setup` names release directories itself.
     pub(crate) fn with_defaults_from(&self, plan: &AnyPlan, setup: Option<&AnyPlan>) -> Self {
         let releases = |plan: &AnyPlan| plan.system.backend.release_directories(plan);
         let names_releases = setup.is_some_and(|setup| releases(setup) != [None, None]);
@@ -155,8 +156,8 @@ impl TestedSystem {
         Ok(setup.map(Self::from_setup))
     }
 
-    /// Selects the system that a system file describes, or the program's first system if there is no file. The latter
-    /// is an error if that system needs a file.
+    /// Selects the system that a system file describes. Without a file, selects the program's first system, and fails
+    /// if that system needs a file.
     pub fn from_file(systems: Systems, file: Option<&Path>) -> Result<Self, Refused> {
         match file {
             Some(file) => {

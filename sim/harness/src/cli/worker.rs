@@ -54,6 +54,11 @@ impl Job {
     pub fn new(number: u64, plan: &AnyPlan) -> Self {
         Self { number, plan: plan.to_string(), options: RunOptions::default(), limit: None }
     }
+
+    /// Creates a job with the default options, for a pool that runs no other job, so that its number does not matter.
+    pub fn single(plan: &AnyPlan) -> Self {
+        Self::new(0, plan)
+    }
 }
 
 /// A worker's response to a [`Job`].
@@ -146,8 +151,8 @@ pub fn is_worker() -> bool {
 
 /// Starts a thread that exits this process when its parent exits, even in the middle of an endless run.
 ///
-/// The parent passes its PID, because it may die before this process can ask the kernel for it. Earlier releases start
-/// workers without it.
+/// `parent` is the PID that the parent passed, because it may die before this process can ask the kernel for that PID.
+/// It is `None` if an earlier release started this worker.
 pub fn exit_with_parent(parent: Option<u32>) {
     let parent = parent.unwrap_or_else(parent_id);
     std::thread::spawn(move || {
@@ -159,7 +164,7 @@ pub fn exit_with_parent(parent: Option<u32>) {
 }
 
 /// Returns `--parent=PID` with this process's id, which tells a child to exit when this process does.
-pub fn parent_option() -> String {
+pub fn exit_with_parent_option() -> String {
     format!("--parent={}", std::process::id())
 }
 
@@ -170,7 +175,7 @@ pub fn parent_option() -> String {
 #[doc(hidden)]
 pub fn dependent_command(program: &OsStr) -> Command {
     let mut command = Command::new("/proc/self/exe");
-    command.args(["worker", &parent_option(), "--"]).arg(program);
+    command.args(["worker", &exit_with_parent_option(), "--"]).arg(program);
     command
 }
 
@@ -216,7 +221,8 @@ fn inject_worker_defects(test_defects: &[String]) {
     }
 }
 
-/// Recurses until the stack overflows, for the test defect `worker-overflows-stack`. `depth` must not be 0.
+/// Recurses until the stack overflows, so that tests can check how the pool copes (`worker-overflows-stack`). `depth`
+/// must not be 0.
 fn overflow_stack(depth: u64) -> u64 {
     let frame = std::hint::black_box([depth; 128]);
     if depth == 0 { 0 } else { overflow_stack(depth + 1) + frame[1] }

@@ -1,6 +1,6 @@
 //! Reruns a failing plan without its faults, to find out whether they are to blame.
 //!
-//! A failure that needs no fault is often a mistake in the system file or its client. This control run detects such
+//! A failure that needs no fault is often a mistake in the system file or its client. This *control run* detects such
 //! mistakes more reliably than any inspection of error messages could.
 
 use std::ops::ControlFlow;
@@ -13,10 +13,14 @@ use crate::{
     verdict::Verdict,
 };
 
+/// The `without_checks` argument of [`run_without_faults`] for a run in which all checkers were enabled.
+pub const NO_DISABLED_CHECKS: &[String] = &[];
+
 /// Runs `plan` without its faults, and compares the result with `verdict`, the result of the complete plan.
 /// `without_checks` names the checkers that were disabled in that run.
 ///
-/// Returns `None` if `verdict` is not a violation, the system cannot remove faults, or the pool is stopped.
+/// The returned [`Blame`] tells the report whether the failure needs the faults. Returns `None` if `verdict` is not a
+/// violation, the system cannot remove faults, or the pool is stopped.
 pub fn run_without_faults(
     pool: &Pool,
     plan: &AnyPlan,
@@ -48,7 +52,7 @@ fn run_once(pool: &Pool, plan: &AnyPlan, without_checks: &[String]) -> std::io::
     let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
     let pool = Pool { workers: 1, confirm_failures: false, spot_check_one_in: 0, forward_stderr: false, ..*pool };
     let mut verdict = None;
-    pool.run(std::iter::once(Job { options, ..Job::new(0, plan) }), |done| {
+    pool.run(std::iter::once(Job { options, ..Job::single(plan) }), |done| {
         verdict = Some(done.result.verdict);
         ControlFlow::Continue(())
     })?;

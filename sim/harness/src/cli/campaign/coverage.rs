@@ -32,8 +32,9 @@ use crate::{
     verdict::Class,
 };
 
-/// The key in [`Totals::classes`] for runs of a saved plan that did not meet the conditions of its recorded failure.
-/// They are counted separately from unarmed runs, because the plan generator is not at fault.
+/// The key in [`Totals::classes`] for runs of a saved plan that prove nothing, because they lacked a condition of the
+/// plan's recorded failure. They are counted apart from other runs that missed what they were meant to test (*unarmed*
+/// runs), because the plan generator is not at fault.
 pub const LACKING: &str = "lacking";
 
 /// A scenario tests too little if more than one in this many of its runs is unarmed (misses what it is meant to test).
@@ -52,7 +53,7 @@ pub struct RunRecord {
     pub fingerprint: String,
     /// The scenario that generated the plan, and the historic incident that the plan re-enacts (empty if none).
     #[serde(rename = "drawn_for")]
-    pub scenario_and_history: (String, String),
+    pub scenario_and_incident: (String, String),
     /// Whether the run did not fail, but was repeated in a second process as a spot check for determinism.
     #[serde(rename = "is_twice")]
     pub is_spot_checked: bool,
@@ -62,22 +63,24 @@ pub struct RunRecord {
     /// Whether this is the run of a saved plan that did not meet the conditions of the plan's recorded failure.
     #[serde(default)]
     pub is_lacking: bool,
-    /// The step kinds, crash points and choices that may have caused the failure. `None` if the fingerprint is enough
-    /// to identify the bug.
+    /// The features of the plan that may have caused the failure: its step kinds, the file operations after which it
+    /// crashes a machine, and the values that it picked from the system file. `None` if the fingerprint is enough to
+    /// identify the bug.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingredients: Option<Vec<String>>,
     /// The kinds of steps in the plan.
     pub steps: BTreeSet<String>,
     /// The counters that the run reported.
     pub stats: RunStats,
-    /// The rows that say what the run did and checked, except for those that name the host files it used.
+    /// Counts of what the run did and checked, without the list of host files that it used.
     #[serde(default)]
     pub(crate) evidence: Evidence,
 }
 
 impl RunRecord {
-    /// Builds the record of a finished run. `known` lists the failures that the user accepts.
-    pub(crate) fn new(plan: &AnyPlan, result: &RunResult, is_spot_checked: bool, known: &[known::KnownEntry]) -> Self {
+    /// Builds the record of a finished run. `known` lists the failures that the user accepts. `is_spot_checked` is left
+    /// false, because only the caller knows whether the run was repeated.
+    pub(crate) fn new(plan: &AnyPlan, result: &RunResult, known: &[known::KnownEntry]) -> Self {
         let verdict = &result.verdict;
         let mut evidence = result.evidence.clone();
         evidence.take_used_files();
@@ -85,8 +88,8 @@ impl RunRecord {
             seed: plan.seed,
             class: verdict.class,
             fingerprint: verdict.fingerprint.clone(),
-            scenario_and_history: (plan.scenario.clone(), plan.history.clone().unwrap_or_default()),
-            is_spot_checked,
+            scenario_and_incident: (plan.scenario.clone(), plan.history.clone().unwrap_or_default()),
+            is_spot_checked: false,
             is_known: known::accepts(known, plan, result),
             is_lacking: verdict.check == NEEDS_MET,
             ingredients: known::ingredients(known, plan, result),
@@ -108,14 +111,15 @@ impl RunRecord {
         }
     }
 
-    /// Returns the run's fingerprint, unless the run passed or was unarmed.
+    /// Returns the fingerprint under which a campaign counts this run as a failure. Returns `None` if the run passed,
+    /// or merely missed what it was meant to test.
     pub fn failure_fingerprint(&self) -> Option<&str> {
         should_save(self.class).then_some(&self.fingerprint)
     }
 }
 
-/// Whether a run with this verdict class is saved to disk as a failure. That includes violations and runs without a
-/// verdict, but neither passes nor unarmed runs, which merely missed what they were meant to test.
+/// Whether a run with this verdict class is saved to disk as a failure. Violations and runs without a verdict are
+/// saved. Passes are not, and neither are unarmed runs, which merely missed what they were meant to test.
 pub fn should_save(class: Class) -> bool {
     !matches!(class, Class::Pass | Class::Unarmed)
 }
@@ -148,22 +152,23 @@ pub struct Totals {
     pub steps_planned: BTreeMap<String, u64>,
     /// How many steps of each kind took effect.
     pub steps_done: BTreeMap<String, u64>,
-    /// The summed rows that say what the runs did and checked.
+    /// Counts of what the runs did and checked, such as client operations and assertions.
     pub(crate) evidence: Evidence,
-    /// How often the runs passed each failpoint and each coverage mark.
+    /// How often the runs passed each named point in the system's code: a failpoint (where errors or delays can be
+    /// injected) or a coverage mark.
     pub points_reached: BTreeMap<String, u64>,
     /// How often each failpoint fired.
     pub points_fired: BTreeMap<String, u64>,
     /// How often the runs reported each kind of fact (an event such as `file-renamed`).
     pub facts: BTreeMap<String, u64>,
-    /// How many client and operator requests of each kind were sent, and how many succeeded.
+    /// For each kind of client or admin request, how many were sent and how many succeeded.
     pub operations_by_kind: BTreeMap<String, Asked>,
     /// The number of plans that set each knob (a plan setting).
     pub knobs: BTreeMap<String, u64>,
     /// The number of runs in which each checker had at least one event to check.
     pub checks: BTreeMap<String, u64>,
-    /// For each scenario, the number of runs and how many of them were unarmed. Plans that re-enact a historic incident
-    /// are counted separately, under the scenario's name followed by the incident's.
+    /// For each scenario, the number of runs and how many of them missed what they were meant to test. Plans that
+    /// re-enact a historic incident are counted separately, under the scenario's name followed by the incident's.
     #[serde(rename = "drawn")]
     pub by_scenario: BTreeMap<String, (u64, u64)>,
     /// The distinct abstract states that the system was in.
@@ -171,7 +176,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Counts one run.
+    /// Adds the verdict and the counters of one run.
     pub fn add(&mut self, run: &RunRecord) {
         let stats = &run.stats;
         let coverage = &stats.coverage;
@@ -194,6 +199,7 @@ impl Totals {
         add_counts(&mut self.steps_done, &coverage.steps_done);
         add_counts(&mut self.points_reached, &coverage.points_reached);
         self.evidence.add(&run.evidence);
+        // These rows are for `fuzz --baseline`, which compares how many passing runs report each kind of event.
         if run.class == Class::Pass {
             self.evidence.extend(fact_shares::evidence_rows(coverage).map(|row| (row, 1)));
         }
@@ -203,8 +209,8 @@ impl Totals {
         self.states.add(run.seed, coverage.states.iter().copied());
         increment_each(&mut self.checks, &stats.checks_reached);
 
-        let (scenario, history) = &run.scenario_and_history;
-        let key = if history.is_empty() { scenario.clone() } else { format!("{scenario} {history}") };
+        let (scenario, incident) = &run.scenario_and_incident;
+        let key = if incident.is_empty() { scenario.clone() } else { format!("{scenario} {incident}") };
         let (runs, unarmed) = self.by_scenario.entry(key).or_default();
         *runs += 1;
         *unarmed += u64::from(run.class == Class::Unarmed && !run.is_lacking);
@@ -238,7 +244,8 @@ impl Totals {
         self.states.merge(&other.states);
     }
 
-    /// Returns the number of runs in a verdict class, not counting [`KNOWN`] and [`LACKING`] runs.
+    /// Returns the number of runs in a verdict class, not counting those listed under [`KNOWN`] (tolerated failures) or
+    /// [`LACKING`].
     pub fn count(&self, class: Class) -> u64 {
         self.classes.get(class.as_str()).copied().unwrap_or(0)
     }
@@ -254,13 +261,14 @@ impl Totals {
         properties.into_iter().filter(|property| property.is_missed()).collect()
     }
 
-    /// Returns the obligations that the runs reported (things in the system file that at least one run must exercise),
-    /// each with whether it was met.
+    /// Returns the things in the system file that at least one run must exercise (*obligations*), each with whether
+    /// these runs did.
     pub(crate) fn obligations(&self, system: &AnySystem) -> Vec<Obligation> {
         obligations::from_evidence(system, &self.evidence)
     }
 
-    /// Returns what the runs targeted with faults: crash points, and pairs of a cluster condition and an activity.
+    /// Returns the targets at which the runs aimed faults, and which of them were hit. A target is a file operation
+    /// after which a machine crashes, or a cluster condition paired with an activity.
     pub(crate) fn explored(&self) -> Vec<crate::explored::Explored> {
         crate::explored::from_evidence(&self.evidence)
     }
@@ -288,8 +296,8 @@ impl Totals {
 
     /// Whether a scenario proves nothing because `unarmed` of its `runs` missed what they were meant to test.
     ///
-    /// A generated plan can miss its events by chance, so up to a fifth of the runs may. A single unarmed run is also
-    /// tolerated, unless the runs of all scenarios were unarmed.
+    /// A generated plan can miss its events by chance, so up to a fifth of the runs may. A single miss is also
+    /// tolerated, unless every run of every scenario missed.
     pub fn are_too_many_unarmed(&self, unarmed: u64, runs: u64) -> bool {
         unarmed * UNARMED_TOLERATED_ONE_IN > runs && (unarmed > 1 || self.count(Class::Unarmed) == self.runs)
     }
@@ -322,13 +330,14 @@ fn increment_each<'a>(totals: &mut BTreeMap<String, u64>, names: impl IntoIterat
 mod tests {
     use super::*;
 
+    /// Builds the record of a run with 10 trace steps, in which the fault `bounce` took effect `seed` times.
     fn record(seed: u64, class: Class) -> RunRecord {
         let stats = RunStats { steps: 10, faults_fired: [("bounce".to_owned(), seed)].into(), ..RunStats::default() };
         RunRecord {
             seed,
             class,
             fingerprint: String::new(),
-            scenario_and_history: ("s".to_owned(), "h".to_owned()),
+            scenario_and_incident: ("s".to_owned(), "h".to_owned()),
             is_spot_checked: false,
             is_known: false,
             is_lacking: false,

@@ -30,8 +30,8 @@ pub struct Assessor<'a> {
     system: &'a AnySystem,
     /// The totals of the runs to assess.
     totals: &'a Totals,
-    /// The totals of all shards in the corpus, or simply `totals` if there are no shards. If any shard exercised
-    /// something, it counts as tested.
+    /// The totals of all shards (the processes among which a campaign's seeds are divided), or simply `totals` if there
+    /// are none. A feature counts as tested if any shard exercised it.
     campaign_totals: &'a Totals,
     /// The steps, knobs, faults and other features that random plans never reached. `None` if these runs are only part
     /// of a search, so that other shards may still reach them.
@@ -49,14 +49,14 @@ pub enum InconclusiveReason {
     NoVerdict(u64),
     /// Too many runs of this scenario missed the events that they were meant to test.
     Unarmed(String),
-    /// Known failures occurred, and no run passed or found anything else.
+    /// Failures that the user listed as known occurred, and no run passed or found anything else.
     OnlyKnown,
     /// No run passed, or one of the saved plans never met the conditions of its recorded failure.
     NoPass,
-    /// In this many runs of a saved plan, its failure may have occurred unnoticed. Either an event newly relaxed the
-    /// checker (an excuse), or a `known` entry accepted the failure.
+    /// In this many runs of a saved plan, the recorded failure may have occurred unnoticed. For example, an event such
+    /// as a full disk relaxed the checker, or the user's `known` list accepted the failure.
     FailureMayBeHidden(u64),
-    /// No process reported a fact, and no checker had anything to check.
+    /// No process reported an event about itself, and no checker had anything to check.
     NothingChecked,
     /// The system file declares something that no run can exercise.
     ImpossibleObligation(Obligation),
@@ -162,8 +162,10 @@ impl<'a> Assessor<'a> {
         reasons
     }
 
-    /// Whether one of the saved plans given to `fuzz --plan` ran, but no shard had a run of it that proved anything.
+    /// Whether a saved plan given to `fuzz --plan` remains untested: it ran, but in no shard did a run of it prove
+    /// anything about its recorded failure.
     fn has_untested_plan(&self) -> bool {
+        // The second field of `OfPlan` says whether the run proved anything.
         self.totals.evidence.rows().any(|(row, _)| match row {
             Row::OfPlan(position, false) => self.campaign_totals.evidence.count(&Row::OfPlan(*position, true)) == 0,
             _ => false,
@@ -214,7 +216,8 @@ impl Assessment {
         kinds
     }
 
-    /// Returns one line for each reason why the runs are inconclusive, or an empty string if the status is not 3.
+    /// Returns a line for the terminal for each reason why the runs are inconclusive. The text is empty unless the exit
+    /// status is 3 (inconclusive).
     pub fn lines(&self) -> String {
         if self.status != exit::VOID {
             return String::new();
@@ -248,7 +251,8 @@ impl InconclusiveReason {
         }
     }
 
-    /// Returns a short title for the reason. It also names the test case by which a CI server tracks it across jobs.
+    /// Returns a short title for the reason. The title is also the name of the test case by which a CI server tracks
+    /// the reason across jobs.
     fn title(&self) -> String {
         let title = match self {
             Self::NoVerdict(runs) => format!("{} without a verdict", counted(*runs, "run")),
@@ -332,6 +336,7 @@ mod tests {
 
     #[test]
     fn scenarios_with_one_unarmed_run_each_prove_nothing() {
+        // An unarmed run missed what it was meant to test. One per scenario is tolerated only beside other outcomes.
         let mut two = totals(&[("unarmed", 2)]);
         two.by_scenario = [("a".to_owned(), (1, 1)), ("b".to_owned(), (1, 1))].into();
         assert_eq!(assess(&two).status, exit::VOID);

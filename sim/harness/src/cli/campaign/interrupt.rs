@@ -23,7 +23,8 @@ const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 /// Set once this process receives SIGINT or SIGTERM, so that commands can wind down and save their results.
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// Set while a [`Cancellation`] exists, to abort the recording runs of plans that are no longer needed.
+/// Set while a [`Cancellation`] exists. It aborts the preliminary runs that other threads perform to generate plans,
+/// once the command no longer needs those plans.
 static IS_CANCELLED: AtomicBool = AtomicBool::new(false);
 
 /// Starts a thread that handles SIGINT and SIGTERM. Poll [`happened`] to find out whether one arrived.
@@ -46,8 +47,9 @@ pub fn happened() -> bool {
     IS_INTERRUPTED.load(Ordering::Relaxed)
 }
 
-/// While this guard exists, the recording runs that other threads perform to generate further plans are aborted. `run`
-/// uses it to stop promptly once a failure makes those plans unnecessary.
+/// A guard that aborts the generation of further plans while it exists. Generating a plan can need a slow recording
+/// run, which finds the points at which to inject faults. `run` uses the guard to stop promptly once a failure makes
+/// those plans unnecessary.
 pub(crate) struct Cancellation(());
 
 impl Cancellation {

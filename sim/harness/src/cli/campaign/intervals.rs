@@ -48,6 +48,7 @@ impl Intervals {
     }
 }
 
+/// Returns how many numbers an interval contains, or `u64::MAX` for the full range.
 fn element_count(interval: &RangeInclusive<u64>) -> u64 {
     (interval.end() - interval.start()).saturating_add(1)
 }

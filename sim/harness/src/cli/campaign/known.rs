@@ -2,8 +2,9 @@
 //! Commands still report a known failure, but do not fail because of it.
 //!
 //! An entry is part of a fingerprint, optionally followed by a *cause*, as in `lost-write when kill, db count = 1`. The
-//! cause lists *ingredients*: step kinds, crash points and choices. An entry with a cause accepts only the runs that
-//! include all of its ingredients.
+//! cause lists *ingredients*: step kinds, crash points (file operations after which a machine crashes) and choices
+//! (values that the plan picked from the system file). An entry with a cause accepts only the runs that include all of
+//! its ingredients.
 //!
 //! `entry` parses an entry, and `pattern` compares the part before the cause with fingerprints.
 
@@ -33,7 +34,7 @@ const CAUSE_SEPARATOR: &str = " when ";
 /// adds that a few of its words are enough.
 const ONE_LINE_FINGERPRINT_MAX: usize = 80;
 
-/// Whether a run ended in a violation that one of the `known` entries accepts.
+/// Whether a run ended in a violation that the user tolerates, because one of the `known` entries matches it.
 pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bool {
     let verdict = &result.verdict;
     let ingredients =
@@ -41,17 +42,19 @@ pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bo
     is_known(entries, verdict.class, &verdict.fingerprint, &ingredients)
 }
 
-/// Returns the step kinds, crash points and choices that may have caused a run's failure.
+/// Returns the features of a plan that may have caused its failure, for comparison with the `when` clause of a `known`
+/// entry. They are step kinds, file operations after which a machine crashes, and values picked from the system file.
 ///
-/// Some systems, such as the store, report none, because their fingerprints usually identify a bug. For them, this
-/// returns the plan's step kinds if the run is a violation and an entry has a cause to compare them with, and `None`
-/// otherwise.
+/// Some systems, such as the store, report none, because their fingerprints usually identify a bug. For them, the
+/// result is normally `None`. But if the run is a violation and some entry has a `when` clause, it is the plan's step
+/// kinds.
 pub fn ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
     let needs_step_kinds = result.verdict.class.is_violation() && any_has_cause(entries);
     plan.possible_causes(result).or_else(|| needs_step_kinds.then(|| plan.step_kinds()))
 }
 
-/// Whether any entry has a `when` clause, so that matching it requires the ingredients of a run.
+/// Whether any `known` entry has a `when` clause, as in `lost-write when kill`. Matching such an entry requires a run's
+/// steps and choices as well as its fingerprint.
 pub fn any_has_cause(entries: &[KnownEntry]) -> bool {
     entries.iter().any(KnownEntry::may_have_cause)
 }
@@ -62,13 +65,14 @@ pub fn is_known(entries: &[KnownEntry], class: Class, fingerprint: &str, ingredi
     class.is_violation() && entries.iter().any(|entry| entry.accepts(class, fingerprint, ingredients))
 }
 
-/// Whether a failure with this fingerprint could be accepted as known, depending on its class and cause.
+/// Whether a `known` entry might accept a failure with this fingerprint. This ignores the failure's verdict class and
+/// any `when` clause, which could still rule the entry out.
 pub fn may_accept(entries: &[KnownEntry], fingerprint: &str) -> bool {
     entries.iter().any(|entry| entry.is_class() || entry.matches_fingerprint(fingerprint))
 }
 
-/// Whether an entry without a cause matches this fingerprint. The failure is then known whatever else happens, so a run
-/// can rely on the answer before it ends.
+/// Whether a `known` entry without a `when` clause matches this fingerprint. The failure is then known whatever else
+/// happens, so a run can rely on the answer before it ends.
 pub fn always_accepts(entries: &[KnownEntry], fingerprint: &str) -> bool {
     entries.iter().any(|entry| entry.always_accepts(fingerprint))
 }
@@ -87,7 +91,8 @@ pub fn unused_entries<'a>(entries: &'a [KnownEntry], hits: &BTreeMap<String, u64
 }
 
 /// Warns about each fingerprint that the entries accept only by the loose rules of release 0.5.0, because it may be a
-/// new bug. That applies to a test case matched by a prefix of its name, and to a hang that no entry mentions.
+/// new bug. Those rules accept a test case by a mere prefix of its name, and a hanging case by an entry that does not
+/// mention a timeout.
 ///
 /// The warnings go to standard error, so that they also appear with `--json`.
 pub fn warn_about_loose_matches<'a>(entries: &[KnownEntry], fingerprints: impl IntoIterator<Item = &'a String>) {
@@ -98,21 +103,21 @@ pub fn warn_about_loose_matches<'a>(entries: &[KnownEntry], fingerprints: impl I
     }
 }
 
-/// Returns a warning for each entry that matches the fingerprint only by the loose rules of release 0.5.0. Returns none
-/// if another entry matches it properly.
+/// Returns a warning for each entry that matches the fingerprint only by the loose rules of release 0.5.0. Returns no
+/// warnings if any entry matches the fingerprint properly.
 fn loose_match_warnings(entries: &[KnownEntry], fingerprint: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     for entry in entries.iter().filter(|entry| entry.matches_fingerprint(fingerprint)) {
         let Some(exact) = entry.exact_entry_if_loose(fingerprint) else { return Vec::new() };
         let loose = quoted(entry.text());
         let exact = quoted(&exact);
-        let how = if pattern::is_hang(fingerprint) {
+        let accepted_case = if pattern::is_hang(fingerprint) {
             "a case that hangs only by the rules of release 0.5.0"
         } else {
             "a case only by a prefix of its name"
         };
         warnings.push(format!(
-            "warning: the `known` entry {loose} accepts {how}; if that failure is known too, add {exact}"
+            "warning: the `known` entry {loose} accepts {accepted_case}; if that failure is known too, add {exact}"
         ));
     }
     warnings
@@ -161,8 +166,8 @@ pub fn accept_advice(fingerprint: &str, cause: &[String]) -> String {
     format!("Accept:    add this entry to `known` in `[run]` of the system file; {part} enough:\n           {entry}\n")
 }
 
-/// The `Accept:` line for a failure whose cause has not been determined yet. It suggests no `known` entry, because the
-/// fingerprint alone would also accept other bugs.
+/// The `Accept:` line of a report, for a failure that must be shrunk first to find out which steps it needs. It
+/// suggests no `known` entry, because the fingerprint alone would also accept other bugs.
 pub const SHRINK_FIRST_ADVICE: &str =
     "Accept:    to tolerate this failure, run `shrink`; it prints an entry for `known` in the system file\n";
 

@@ -1,7 +1,7 @@
 //! Generates the plans for `run` and `fuzz` on demand, while the pool runs them.
 //!
-//! Generating a plan can require a recording run. If that run fails, its plan takes the place of the seed's, so that
-//! the failure is reported and saved like any other.
+//! Generating a plan can require a recording run, which finds the points at which to inject faults. If the recording
+//! run fails, its own plan runs in place of the seed's, so that the failure is reported and saved like any other.
 //!
 //! If the system's setup fails in the first run, it usually fails in all of them, and each may wait for a simulated
 //! minute. So the first job decides whether the others count. They run in parallel with it, but their results are held
@@ -32,7 +32,7 @@ pub struct PlanRunner<'a> {
     pub pool: Pool,
     /// The options for every run.
     pub options: RunOptions,
-    /// Generates the plan for a job number.
+    /// Generates the plan for a job number. The error holds the plan of a preliminary recording run that failed.
     pub generate_plan: &'a (dyn Fn(u64) -> PlanningResult + Sync),
     /// Whether to abandon all other jobs if the first one fails while it sets up the system, before any plan step.
     pub stop_if_setup_fails: bool,
@@ -47,7 +47,9 @@ impl PlanRunner<'_> {
         on_done: &mut dyn FnMut(AnyPlan, FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<bool> {
         let mut numbers = numbers.peekable();
-        let mut awaited_first_job = numbers.peek().copied().filter(|_| self.stop_if_setup_fails);
+        let first_job = numbers.peek().copied();
+        // While this is set, the results of all other jobs are held back.
+        let mut awaited_first_job = if self.stop_if_setup_fails { first_job } else { None };
 
         // Remember each plan instead of generating it again, because a recording run may end differently next time.
         let running_plans = Mutex::new(BTreeMap::new());
@@ -91,10 +93,11 @@ impl PlanRunner<'_> {
     }
 }
 
-/// Returns the plan that a job ran, and its result with the planner's evidence added.
+/// Returns the plan that a job ran, and its result. The result also gets the plan generator's notes, such as the points
+/// at which it aimed faults, for the coverage summary.
 ///
-/// If the seed had no plan, the job repeated the failed recording run instead. The class of that result is always
-/// `harness`, which means that there is no verdict.
+/// If no plan could be generated, because a preliminary recording run failed, the job repeated that run instead. Its
+/// result then always gets the class `harness`, which means that there is no verdict.
 fn finish_job(planned: PlanningResult, mut done: FinishedJob) -> (AnyPlan, FinishedJob) {
     let plan = match planned {
         Ok(plan) => plan,

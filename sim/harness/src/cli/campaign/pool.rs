@@ -49,7 +49,8 @@ use crate::{
 /// The pool replaces a worker process whose resident memory exceeds this after a run.
 const WORKER_MEMORY_BYTES_MAX: u64 = 512 << 20;
 
-/// The note that the pool appends to a run's standard error if it could not check that the run reproduces.
+/// The note that the pool appends to a run's standard error if the workers that should repeat the run were killed, so
+/// that it could not check that the run reproduces.
 const UNCONFIRMED_NOTE: &str = "\nreenact: not reproduced: the workers that repeated the run were killed twice, \
                                 perhaps because memory was short\n";
 
@@ -96,7 +97,7 @@ pub struct Pool {
     /// Whether workers deliberately let the kernel's randomness affect their runs. Reenact's own tests use this to
     /// provoke nondeterminism.
     pub leak_entropy: bool,
-    /// Whether the second run of a failure, which checks that it reproduces, also collects the data for a report.
+    /// Whether the second run of a failure, which checks that it reproduces, also collects the data for an HTML report.
     pub collect_report: bool,
     /// Another build of Reenact to start as the workers, for `compare` and `confirm`. `None` uses this one.
     pub other_executable: Option<&'static Path>,
@@ -104,7 +105,8 @@ pub struct Pool {
     pub log_filter: Option<&'static LogFilter>,
     /// The time at which the pool abandons all runs, as if the user had interrupted it.
     pub deadline: Option<Instant>,
-    /// The name and value of an extra environment variable for the workers; see [`Pool::with_directory_listing`].
+    /// The name and value of an extra environment variable for the workers. It carries a directory listing (see
+    /// [`Pool::with_directory_listing`]), or turns off the cache.
     pub extra_env: Option<(&'static str, &'static str)>,
 }
 
@@ -121,7 +123,8 @@ pub struct FinishedJob {
     pub stderr: String,
     /// Whether the pool could not check that the run reproduces, because the workers that repeated it were killed.
     pub is_unconfirmed: bool,
-    /// The result of running the same plan without its faults. The pool leaves this empty, and commands fill it in.
+    /// The result of running the same plan without its faults, which shows whether they caused the failure. The pool
+    /// leaves this empty, and commands fill it in.
     pub(crate) blame: Option<Blame>,
     /// The client operations that are involved in the violation, as lines for the text report.
     pub(crate) involved_operations: Vec<String>,
@@ -133,9 +136,9 @@ impl FinishedJob {
     /// Wraps the result of a single run, and moves its report data to [`FinishedJob::history`].
     pub(crate) fn new(number: u64, mut result: RunResult, stderr: String) -> Self {
         let history = result.history.take();
-        // The story of the failure's subject already includes the operations on it.
+        // The report's "what happened to" section (the story) already lists the operations involved.
         let has_story = result.story.as_ref().is_some_and(|story| !story.lines.is_empty());
-        let concerned = match history.as_deref() {
+        let involved_operations = match history.as_deref() {
             Some(history) if !has_story => related_operations::lines(history),
             _ => Vec::new(),
         };
@@ -146,7 +149,7 @@ impl FinishedJob {
             stderr,
             is_unconfirmed: false,
             blame: None,
-            involved_operations: concerned,
+            involved_operations,
             is_killed: false,
         }
     }
@@ -161,8 +164,8 @@ struct Delivery {
 }
 
 impl Pool {
-    /// Returns a pool whose workers receive the current listing of the directory that contains the plan's system file.
-    /// Files that appear there later then cannot change a run.
+    /// Lists the directory that contains the plan's system file, and returns a pool that passes this listing to its
+    /// workers. All runs then see the same files, even if new ones appear in that directory later.
     pub(crate) fn with_directory_listing(self, plan: &AnyPlan) -> Self {
         let variable = plan.system.typed.worker_environment_variable(plan).map(|(name, value)| (name, &*value.leak()));
         Self { extra_env: variable, ..self }
@@ -244,7 +247,8 @@ impl Pool {
             if deliveries.send(Delivery { result, handled }).is_err() {
                 break;
             }
-            // The next job may need a long recording run, which would be wasted if this failure stops the pool.
+            // Wait until `on_done` has seen the failure. Generating the next job's plan can take long, and that work
+            // would be wasted if the failure stops the pool.
             if may_stop_pool {
                 let _ = handled_receiver.recv();
             }
@@ -254,8 +258,8 @@ impl Pool {
         }
     }
 
-    /// Runs a job. If it fails or is due for a spot check, runs it again in a fresh process and compares the results,
-    /// as far as the pool's settings ask for that. Returns `None` if the pool was stopped.
+    /// Runs a job. If it fails and `confirm_failures` is set, or if it is picked for a determinism check, runs it again
+    /// in a fresh process and compares the results. Returns `None` if the pool was stopped.
     fn run_job(
         &self,
         worker: &mut Option<Worker>,
@@ -269,7 +273,8 @@ impl Pool {
         }
         let Some(first) = self.run_retrying_if_killed(worker, &job, stop)? else { return Ok(None) };
 
-        // A system may hash its trace anyway, and a lost worker has no trace.
+        // A failure needs a trace hash, so repeat it if the run skipped hashing. Some systems hash their trace anyway,
+        // and a worker that died left no trace to hash.
         let lacks_hash = job.options.without_hash && first.result.trace_hash == 0 && first.result.stats.steps > 0;
         job.options.without_hash = false;
         if lacks_hash && coverage::should_save(first.result.verdict.class) {
@@ -381,7 +386,8 @@ fn accept_reply(reply: Reply, worker: Worker, slot: &mut Option<Worker>) -> Fini
     FinishedJob::new(reply.number, reply.result, stderr)
 }
 
-/// Explains why a worker process died, based on its exit status and its standard error.
+/// Returns the verdict message for a run whose worker process died. It infers a reason, such as a lack of memory, from
+/// the exit status and standard error.
 fn describe_worker_death(status: Option<&ExitStatus>, stderr: &str) -> String {
     let Some(status) = status else { return "the worker process died for an unknown reason".to_owned() };
     // This text goes into the fingerprint, which must not depend on whether the host writes core dumps.
@@ -398,14 +404,15 @@ fn describe_worker_death(status: Option<&ExitStatus>, stderr: &str) -> String {
     format!("{reason}the worker process died: {status_text}")
 }
 
-/// Whether the pool treats a verdict class as a failure: a violation, or an error of the harness. After such a run, it
-/// replaces the worker, and can repeat the run to check that it reproduces.
+/// Whether the pool treats a verdict class as a failure: a violation, or a run without a verdict (`harness`). After
+/// such a run, it replaces the worker, and can repeat the run to check that it reproduces.
 fn is_failure(class: Class) -> bool {
     class.is_violation() || class == Class::Harness
 }
 
-/// Combines the results of a job that first failed with trace hashing off, and was then repeated with it on. Returns
-/// the hashed result if the verdicts agree, and otherwise treats the two like any pair of runs that differ.
+/// Combines the results of a job that first failed with trace hashing off, and was then repeated with hashing on.
+/// Returns the hashed result if the verdicts agree, or if that result already says that the run does not repeat.
+/// Otherwise it treats the two like any pair of runs that differ.
 fn reconcile_with_hashed(unhashed: FinishedJob, hashed: FinishedJob) -> FinishedJob {
     if have_same_verdict(&unhashed.result, &hashed.result) || hashed.result.verdict.check == NOT_REPEATABLE {
         hashed
@@ -462,7 +469,7 @@ fn not_repeatable(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     let mut result = RunResult::harness(NOT_REPEATABLE, detail);
     result.last_events = first.result.last_events;
     result.timeline = first.result.timeline;
-    // The run may never fail again, so keep the state that shows the failure.
+    // The run may never fail again, so keep the snapshot of its disks, from which the `open` command starts.
     if first.result.state.is_some() {
         result.state = first.result.state;
         result.notes = first.result.notes;
@@ -485,6 +492,7 @@ fn describe_outcome(result: &RunResult) -> String {
 mod tests {
     use super::*;
 
+    /// Builds a finished job that has no verdict, with this message and trace hash.
     fn done(detail: &str, trace_hash: u64) -> FinishedJob {
         let result = RunResult { trace_hash, ..RunResult::harness("check", detail) };
         FinishedJob::new(3, result, "text".to_owned())

@@ -17,8 +17,8 @@ use crate::{
     run::RunOptions,
 };
 
-/// Runs the round (a self-contained group of steps) in which `plan` failed, as a plan of its own. `done` is the run of
-/// the whole plan, and `without_checks` names the checkers that were disabled in it.
+/// Runs the round (a self-contained group of steps) in which `plan` failed as a plan of its own, to get a shorter
+/// reproduction. `done` is the run of the whole plan, and `without_checks` names the checkers that were disabled in it.
 ///
 /// Returns the shorter plan and its run if it fails with the same fingerprint, and is not accepted as a known failure.
 pub fn run_failing_round(
@@ -44,7 +44,7 @@ pub fn run_failing_round(
     if round_run.result.verdict.fingerprint != done.result.verdict.fingerprint {
         return Ok(None);
     }
-    // The round may match the cause of a `known` entry, although the whole plan did not.
+    // The round may match the `when` clause of a `known` entry, although the whole plan did not.
     if known::accepts(&plan.body.known_failures, &round, &round_run.result) {
         return Ok(None);
     }

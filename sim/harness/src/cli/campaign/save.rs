@@ -1,5 +1,5 @@
-//! Saves a failure to disk: its plan with the recorded outcome, a text report, an HTML report, and the state in which
-//! the run failed.
+//! Saves a failure to disk: its plan with the recorded outcome, a text report, an HTML report, and a snapshot of the
+//! simulated disks.
 //!
 //! Every file is first written under a temporary name and then renamed, so it is either complete or absent. Other
 //! modules use [`write_atomically`] for their files, too.
@@ -32,21 +32,24 @@ pub struct FailureFiles {
     pub report: PathBuf,
     /// The HTML report, unless the run collected no data for it.
     pub page: Option<PathBuf>,
-    /// The state in which the run failed, if the `open` command can start the system from it.
+    /// The snapshot of the simulated disks at the failure, if the `open` command can start the system from it.
     pub state: Option<PathBuf>,
-    /// The time to pass to `replay --stop-at`, if the failure is a hang.
+    /// If the failure is a hang, the time to pass to `replay --stop-at`, so that a debugger sees it.
     pub hangs_at: Option<Nanos>,
 }
 
-/// Writes the plan, reports and state of a failed run to `out_dir`, and creates that directory if necessary.
+/// Writes the plan, reports and disk snapshot of a failed run to `out_dir`, and creates that directory if necessary.
+/// `build` identifies this build of Reenact, and is recorded in the plan.
 ///
-/// The files are named after the plan's scenario, seed and defects, so they replace those of an earlier run of it.
+/// The files are named after the plan's scenario, seed and defects, so running the same plan again overwrites them.
 pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &str) -> anyhow::Result<FailureFiles> {
     let FinishedJob { result, history, blame, .. } = done;
     let backend = plan.system.backend;
     std::fs::create_dir_all(out_dir).with_context(|| format!("cannot create the directory {}", out_dir.display()))?;
 
     let defects: String = plan.defects.iter().chain(&plan.test_defects).map(|defect| format!("-{defect}")).collect();
+    // A recording run, which only observes the system to aim faults, can have the placeholder scenario `hand-written`.
+    // That would be a misleading file name.
     let name = if plan.is_recording && plan.scenario == HAND_WRITTEN { "recording" } else { &plan.scenario };
     let stem = format!("{name}-{}{defects}", plan.seed);
     let file = |extension: &str| out_dir.join(format!("{stem}.{extension}"));
@@ -55,14 +58,16 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
     let hangs_at = backend.hangs_at_ns(result).map(|time_ns| {
         // `--stop-at` counts from the time at which the plan's steps began.
         let elapsed_ns = time_ns.saturating_sub(result.stats.began_ns);
-        Nanos::millis(elapsed_ns / Nanos::millis(1).0)
+        let whole_millis = elapsed_ns / Nanos::millis(1).0;
+        Nanos::millis(whole_millis)
     });
     let files = FailureFiles { plan: file("toml"), report: file("txt"), page, state, hangs_at };
 
     write_atomically(&files.plan, &plan.to_saved_text(result, build))?;
     write_atomically(&files.report, &any_failure::full_report_with_control(plan, done))?;
     if let (Some(page), Some(history)) = (&files.page, history) {
-        report::write_html(page, &files.plan, plan, result, history, &Others::default(), blame.as_ref())?;
+        let no_comparison_runs = Others::default();
+        report::write_html(page, &files.plan, plan, result, history, &no_comparison_runs, blame.as_ref())?;
     }
     if let (Some(path), Some(state)) = (&files.state, &result.state) {
         write_atomically(path, state)?;

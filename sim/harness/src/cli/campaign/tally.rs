@@ -24,14 +24,15 @@ pub struct Tally {
     pub totals: Totals,
     /// The plan steps that had no effect, by kind and reason.
     pub idle_steps: MessageCounts,
-    /// The plan steps that had no effect, only from runs that proved nothing because none of their faults took effect.
+    /// The subset of `idle_steps` from the runs that proved nothing because none of their faults took effect. It
+    /// explains those runs.
     pub idle_steps_in_unarmed_runs: MessageCounts,
     /// The explanations of the runs that were unarmed, that is, missed what they were meant to test.
     pub why_unarmed: MessageCounts,
 }
 
-/// Counts how often each message occurred, treating messages that differ only in their numbers as the same. It maps
-/// each normalised message to its count and one example.
+/// Counts how often each message occurred, treating messages that differ only in their numbers as the same. The key is
+/// the message without its numbers, and the value is the count and one example.
 #[derive(Debug, Default)]
 pub struct MessageCounts(BTreeMap<String, (u64, String)>);
 
@@ -118,7 +119,7 @@ impl Tally {
     pub(crate) fn add(&mut self, plan: &AnyPlan, result: &RunResult) {
         let stats = &result.stats;
         let class = result.verdict.class;
-        let run = RunRecord::new(plan, result, false, &plan.body.known_failures);
+        let run = RunRecord::new(plan, result, &plan.body.known_failures);
         self.totals.add(&run);
         if class == Class::Unarmed {
             self.why_unarmed.add(result.verdict.detail.clone());

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use crate::report::{cycle, page::document};
 
 /// Renders the anomalies of the history file `name` as an HTML document. `result` is the verdict in a few words, such
-/// as "not serializable". The report must contain at least one anomaly.
+/// as "not serializable". `report` must contain at least one anomaly.
 pub fn render(name: &str, result: &str, report: &Report) -> String {
     let page = html! {
         header {

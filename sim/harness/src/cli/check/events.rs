@@ -1,7 +1,8 @@
 //! Runs the system's checkers over a file of recorded events, for the `check` command.
 //!
 //! Events are streamed to the checkers, so the file is never held in memory. It may come from another program. Its
-//! header lists the sources of its events, and a checker that needs a missing source checks nothing.
+//! header says which sources (processes, simulator, clients) reported its events. A checker that needs a missing source
+//! checks nothing.
 
 use std::io::BufRead;
 

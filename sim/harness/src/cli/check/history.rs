@@ -19,7 +19,8 @@ use crate::cli::{
     output::{self, counted},
 };
 
-/// Anomalies that some systems allow, each with a hint about the option that accepts it.
+/// The anomalies in a history that some systems allow. Each row has the anomaly's name, and the hint that `check`
+/// prints about the option that accepts it.
 const ANOMALY_HINTS: [(&str, &str); 2] = [
     ("unwritten-value", "Elle does not check such reads of registers. For the same, add --ignore-unwritten."),
     ("negative-value", "If the bank allows that, add --negative-balances."),
@@ -116,6 +117,7 @@ fn report_workload(name: &str, kind: Kind, report: &Report, recorded: &Recorded,
         Kind::Transactions => ("transaction".to_owned(), args.model.unwrap_or_default().as_str()),
         _ => (format!("{} operation", kind.as_str()), "valid"),
     };
+    // `judged` is the number of results that were checked.
     let (status, result) = match (report.anomalies.is_empty(), report.judged) {
         (false, _) => (exit::VIOLATION, format!("not {guarantee}")),
         (true, 0) => (exit::NOTHING, "nothing to check: no read has a result that depends on a write".to_owned()),

@@ -85,7 +85,7 @@ fn operation_item(explainer: &Explainer<'_>, operation: &Operation) -> Markup {
 }
 
 /// Draws an SVG timeline with a row for each client and a bar for each operation in `shown`, which holds indexes into
-/// the history. Requests and responses are evenly spaced, regardless of their timestamps.
+/// `history.operations`. Requests and responses are evenly spaced, regardless of their timestamps.
 fn timeline(history: &History, explainer: &Explainer<'_>, shown: &[usize], violation: &Violation) -> Markup {
     let operations = || shown.iter().map(|position| (*position, &history.operations[*position]));
     // An operation whose response comes after the violation is drawn as still open.

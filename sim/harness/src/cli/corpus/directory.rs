@@ -38,7 +38,8 @@ const HEADER_FILE: &str = "campaign.json";
 /// The subdirectory of a corpus that contains one directory per saved failure.
 pub const FAILURES_DIR: &str = "failures";
 
-/// The subdirectory of a corpus that contains the state file, journal and lock of each shard.
+/// The subdirectory of a corpus that records the finished seeds. It contains a state file, a journal and a lock for
+/// each shard (one of the processes among which the seeds are divided).
 pub const SHARDS_DIR: &str = "shards";
 
 /// The subdirectory of a corpus that contains the summaries of earlier campaigns.
@@ -63,7 +64,8 @@ pub struct CorpusLock {
 pub struct CampaignRequest<'a> {
     /// The command's build, system and source of plans, which must match for the current campaign to be resumed.
     pub identity: Identity,
-    /// The description of the system file's random plans, to store if a new campaign starts.
+    /// A hash of what determines the system file's random plans, and the features that they omit. The corpus stores
+    /// this if a new campaign starts.
     pub search: Search,
     /// Maps the name of a file that a run used to its path on this host.
     pub locate_file: files::PathResolver<'a>,
@@ -83,8 +85,8 @@ pub struct CampaignSummary {
     pub end: u64,
     /// How many seeds failed with each fingerprint.
     pub failures: BTreeMap<String, Found>,
-    /// The failures from earlier campaigns that this campaign's replays reproduced, by
-    /// [`CorpusFailure::still_fail_key`].
+    /// The failures from earlier campaigns that still occurred when this campaign replayed their plans. Each is named
+    /// by its [`CorpusFailure::still_fail_key`].
     #[serde(default)]
     pub still_fail: BTreeSet<String>,
     /// The counters of all runs.
@@ -180,9 +182,11 @@ impl Corpus {
         reader::write_json(&self.dir.join(HEADER_FILE), header)
     }
 
-    /// Resumes the current campaign if it has the requested identity, and none of the files that its runs used changed.
-    /// Otherwise this archives it and starts a new one. That fails if the current campaign has results, unless
-    /// `may_replace` (the `--new-build` flag) is set.
+    /// Resumes the current campaign or starts a new one, and returns that campaign's description.
+    ///
+    /// The current campaign is resumed if it has the requested build, system and plans, and none of the files that its
+    /// runs used changed. Otherwise it is archived. Archiving a campaign that has results requires `may_replace` (the
+    /// `--new-build` flag).
     pub fn start_or_resume(
         &self,
         request: &CampaignRequest<'_>,
@@ -210,6 +214,7 @@ impl Corpus {
 
         let previous =
             self.earlier_summaries(reader)?.into_iter().map(|summary| (summary.campaign.number, summary.end)).max();
+        // The first campaign of a corpus has the number 1, and starts at seed 1.
         let (number, first_seed) = previous.map_or((1, 1), |(number, end)| (number + 1, end));
         let header = Header {
             reenact_campaign: FORMAT_VERSION,
@@ -223,8 +228,8 @@ impl Corpus {
         Ok(header)
     }
 
-    /// Ends a campaign by writing its summary to `campaigns/`, before one with the identity `next` starts. Fails if a
-    /// shard is still running.
+    /// Ends the campaign `header` by writing its summary to `campaigns/`. `next` identifies the campaign that is about
+    /// to start, whose outdated replay results are removed. Fails if a shard is still running.
     fn archive_campaign(&self, header: &Header, next: &Identity, reader: &mut Reader) -> anyhow::Result<()> {
         // A running shard would keep writing to a campaign that is over. Briefly taking each lock detects one.
         for path in paths_with_extension(&self.shards_dir(), "lock")? {
@@ -249,8 +254,9 @@ impl Corpus {
         Ok(self.used_files(header)?.changes_since("a run used it", locate_file))
     }
 
-    /// Removes from the failure records any replay results that an earlier campaign with this identity left. They may
-    /// be out of date, because an identity does not cover the files that only some runs use.
+    /// Makes the saved failures forget whether they still failed when a campaign with this `identity` (build, system
+    /// and plans) replayed them. A new campaign with the same identity cannot trust those results, because an identity
+    /// does not cover the files that only some runs use.
     fn forget_replays(&self, identity: &Identity, reader: &mut Reader) -> anyhow::Result<()> {
         for mut failure in self.failures(reader)? {
             if failure.record.replay_result(identity).is_some() {
@@ -314,7 +320,8 @@ impl Corpus {
         Ok(states)
     }
 
-    /// Whether the shards in this corpus together had a chance to run every kind of plan.
+    /// Whether the shards in this corpus (the processes among which the seeds are divided) together had a chance to run
+    /// every kind of plan. Only then may a feature that no run reached fail the campaign.
     ///
     /// With a system file, the seed selects both the kind of plan and the shard, so one shard may never see some kinds.
     /// Every shard must then have finished at least one seed. For other systems, this is always true.

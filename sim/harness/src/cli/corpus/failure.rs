@@ -43,8 +43,9 @@ pub const HTML_REPORT_FILE: &str = "report.html";
 /// The file in a failure's directory that holds its [`FailureRecord`].
 const RECORD_FILE: &str = "verdict.json";
 
-/// The campaign number of a failure that was merged from another corpus, whose numbers mean nothing in this one. A
-/// record that was rebuilt after damage also has this number. Real campaigns are numbered from 1.
+/// The campaign number of a failure whose real number is unknown. Either the failure was merged from another corpus,
+/// which numbers its campaigns separately, or its `verdict.json` was rebuilt after damage. Real campaigns are numbered
+/// from 1.
 pub const UNKNOWN_CAMPAIGN: u64 = 0;
 
 /// The most characters of a fingerprint that appear in the name of a failure's directory, before the hash.
@@ -93,12 +94,13 @@ pub struct FailureRecord {
     /// The result of running the original plan without its faults, if that was tried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) without_faults: Option<Blame>,
-    /// The step kinds, crash points and choices in the original plan that may have caused the failure. `None` if the
+    /// The features of the original plan that may have caused the failure: its step kinds, crash points (file
+    /// operations after which a machine crashes) and choices (values picked from the system file). `None` if the
     /// fingerprint is enough to identify the bug.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingredients: Option<Vec<String>>,
-    /// The step kinds, crash points and choices that the failure still needs after shrinking. They distinguish bugs
-    /// with the same fingerprint. `None` if they have not been determined.
+    /// The `ingredients` (such as step kinds) that the failure still needs after shrinking. They distinguish bugs with
+    /// the same fingerprint. `None` if they have not been determined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Vec<String>>,
     /// The most recent replay of the saved plans by a later campaign.
@@ -142,7 +144,8 @@ impl ReplayResult {
     }
 }
 
-/// The statistics that a failure's record keeps about shrinking its plan. The shrunk plan itself is in `shrunk.toml`.
+/// The statistics that a failure's `verdict.json` keeps about shrinking its plan. The shrunk plan itself is in
+/// `shrunk.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shrunk {
     /// The number of plan steps that are left.
@@ -175,8 +178,9 @@ pub struct CorpusFailure {
 }
 
 impl CorpusFailure {
-    /// Loads the failure in `dir`. If its record is missing or damaged, this rebuilds it from a plan's `[recorded]`
-    /// table, and a repairing reader also saves the result. Returns `None` if no plan is usable for that.
+    /// Loads the failure in `dir`. If its `verdict.json` is missing or damaged, this rebuilds that record from a plan's
+    /// `[recorded]` table, and also saves it if `reader` is repairing. Returns `None` if there is neither a record nor
+    /// such a plan.
     pub fn read(systems: Systems, dir: &Path, reader: &mut Reader) -> anyhow::Result<Option<Self>> {
         let stored_record = reader.read_json::<FailureRecord>(&dir.join(RECORD_FILE))?;
         let fingerprint = stored_record.as_ref().map(|record| record.fingerprint.as_str());
@@ -210,8 +214,8 @@ impl CorpusFailure {
         self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Returns the key under which a campaign notes, in `still_fail`, that replaying this failure reproduced it. That
-    /// is the fingerprint, or the directory name if other bugs may share the fingerprint.
+    /// Returns the name that stands for this failure in a campaign's `still_fail` set, which lists the saved failures
+    /// that it reproduced. The name is the fingerprint, or the directory name if other bugs may share the fingerprint.
     pub fn still_fail_key(&self) -> String {
         let may_share_fingerprint = self.record.ingredients.is_some() && self.record.campaign != UNKNOWN_CAMPAIGN;
         if may_share_fingerprint { self.name() } else { self.record.fingerprint.clone() }
@@ -219,8 +223,9 @@ impl CorpusFailure {
 
     /// Whether another run with the same fingerprint is a better example of this failure than the saved original plan.
     ///
-    /// It is if the saved plan is lost, or comes from another build and so may no longer fail. Within one build, a run
-    /// that was reproduced beats one that was not, and then the run that failed at the earlier trace step wins.
+    /// The other run wins if the saved plan is lost, or comes from another build and so may no longer fail. Within one
+    /// build, a run that was reproduced beats an unconfirmed run. If that is a tie, the run that failed at the earlier
+    /// trace step wins.
     pub fn should_be_replaced_by(&self, other: &FailureRecord) -> bool {
         let rank = |record: &FailureRecord| (record.is_unconfirmed, record.step);
         self.original.is_none() || self.record.build != other.build || rank(other) < rank(&self.record)
@@ -243,8 +248,9 @@ impl CorpusFailure {
         self.smallest_plan().is_some()
     }
 
-    /// If the failure was saved without ingredients (the features of its plan that may have caused it), fills in its
-    /// plans' step kinds as ingredients and cause. A `known` entry with a `when` clause can then match it.
+    /// Lets a `known` entry with a `when` clause match a failure that was saved without any possible causes. The step
+    /// kinds of the original plan become the record's `ingredients`, and those of the shrunk plan its `cause`. Does
+    /// nothing if the record already has ingredients.
     pub fn fill_in_ingredients(&mut self) {
         if self.record.ingredients.is_none() {
             self.record.ingredients = self.original.as_ref().or(self.shrunk.as_ref()).map(AnyPlan::step_kinds);
@@ -252,16 +258,27 @@ impl CorpusFailure {
         }
     }
 
-    /// Returns the `Reproduce:` line with the command that replays this failure. It names the shrunk plan, unless the
-    /// last replay showed that only the original still fails.
-    pub fn reproduce_line(&self) -> String {
+    /// Returns the shell command that replays this failure, or `None` if no plan is readable. The command names the
+    /// shrunk plan, unless the last replay showed that only the original still fails.
+    pub fn reproduce_command(&self) -> Option<String> {
         let only_original_fails =
             self.record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::OnlyOriginalFails);
-        let plan = if only_original_fails { self.plans().last() } else { self.plans().next() };
-        match plan {
-            Some((path, plan)) => format!("Reproduce: {} replay {}", plan.system.command, called::word(&path)),
-            None => format!("no plan can be read; it was {} seed {}", self.record.scenario, self.record.seed),
+        let (path, plan) = if only_original_fails { self.plans().last()? } else { self.plans().next()? };
+        Some(format!("{} replay {}", plan.system.command, called::word(&path)))
+    }
+
+    /// Returns the `Reproduce:` line of a text report, or a note that no plan is readable.
+    pub fn reproduce_line(&self) -> String {
+        match self.reproduce_command() {
+            Some(command) => format!("Reproduce: {command}"),
+            None => self.missing_plan_note(),
         }
+    }
+
+    /// Returns the text that reports show instead of a replay command if no plan is readable. It names the failure's
+    /// scenario and seed.
+    pub fn missing_plan_note(&self) -> String {
+        format!("no plan can be read; it was {} seed {}", self.record.scenario, self.record.seed)
     }
 }
 
@@ -322,8 +339,8 @@ impl FailureRecord {
         })
     }
 
-    /// Returns the result of the failure's most recent replay, if a campaign with this identity (build, system file and
-    /// plans) performed it.
+    /// Returns whether the failure still occurred in its most recent replay. Returns `None` unless a campaign with this
+    /// identity (build, system file and plans) performed that replay.
     pub fn replay_result(&self, identity: &Identity) -> Option<ReplayResult> {
         self.replay.as_ref().filter(|replay| replay.identity_digest == identity.digest()).map(|replay| replay.result)
     }
@@ -331,7 +348,8 @@ impl FailureRecord {
     /// Lowers `first_campaign` to that of the earliest saved failure with the same fingerprint and cause, so that an
     /// old bug is not reported as new. The older plans stay in the corpus, because two bugs can have the same cause.
     ///
-    /// Corpora of earlier releases record no causes. Such a failure matches if this one's cause is empty.
+    /// The failures in corpora of earlier releases record no cause. They count as the same bug if this failure's cause
+    /// is empty.
     pub fn inherit_first_campaign(&mut self, same_fingerprint: &[CorpusFailure]) {
         let Some(cause) = &self.cause else { return };
         for CorpusFailure { record: other, .. } in same_fingerprint {
@@ -349,7 +367,8 @@ impl FailureRecord {
     }
 
     /// Whether `other` is probably the same bug: it has the same fingerprint, and its plan includes every step kind,
-    /// crash point and choice in this failure's cause. Always false if this failure's cause is not known yet.
+    /// crash point and choice that this failure still needs after shrinking. Always false if shrinking has not
+    /// determined those yet.
     pub fn explains(&self, other: &Self) -> bool {
         let (Some(cause), Some(ingredients)) = (&self.cause, &other.ingredients) else { return false };
         self.fingerprint == other.fingerprint && cause.iter().all(|needed| ingredients.contains(needed))
@@ -381,13 +400,14 @@ impl FailureRecord {
         save::write_atomically(&dir.join(TEXT_REPORT_FILE), &full_report_with_control(plan, done))?;
         if let Some(history) = history {
             let plan_path = final_dir.join(ORIGINAL_PLAN_FILE);
+            let no_comparison_runs = Others::default();
             page::write_html(
                 &dir.join(HTML_REPORT_FILE),
                 &plan_path,
                 plan,
                 result,
                 history,
-                &Others::default(),
+                &no_comparison_runs,
                 blame.as_ref(),
             )?;
         }
@@ -399,7 +419,8 @@ impl FailureRecord {
 /// Reads one of a failure's plan files. Returns `None` if it is missing or unusable.
 ///
 /// A plan that is malformed, has no recorded outcome, or records another fingerprint is reported as damaged. A plan
-/// with unknown names or another format version probably belongs to another build, so it is noted but never renamed.
+/// with unknown names or another format version probably belongs to another build. It gets a note in `reader`, but is
+/// never renamed to `*.damaged`.
 fn read_plan(
     systems: Systems,
     path: &Path,

@@ -24,8 +24,8 @@ pub struct Header {
     pub identity: Identity,
     /// The seed at which to start unless `--seeds` is given: the one after the previous campaign's last.
     pub first_seed: u64,
-    /// Describes the random plans of the campaign's system file. Empty without such a file, and in the corpora of
-    /// releases up to 0.4.0.
+    /// A hash of what determines the system file's random plans, and the features that they omit. Empty without such a
+    /// file, and in the corpora of releases up to 0.4.0.
     #[serde(default, skip_serializing_if = "Search::is_empty")]
     pub search: Search,
 }
@@ -42,13 +42,14 @@ impl Header {
     }
 
     /// Whether the campaign should reach every step, knob and fault that is not omitted on purpose. That requires
-    /// random plans without `--focus`, and for a system file, that the corpus records what its plans omit.
+    /// random plans without `--focus`. For a system file, the corpus must also record which features its plans omit.
     pub fn expects_full_coverage(&self, system: &AnySystem) -> bool {
         self.identity.source == system.swarm() && !(system.needs_system_file && self.search.is_empty())
     }
 }
 
-/// Everything that determines the result of a seed. A campaign can be resumed only if its identity is unchanged.
+/// Everything that determines the result of a seed in a campaign: the build, the system, and the source of the plans. A
+/// campaign can be resumed only if its identity is unchanged.
 ///
 /// Corpora store a hash of this type's JSON, so the order of its fields matters as well as their keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +73,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Returns a hash of all fields, which identifies a campaign across corpora.
+    /// Returns a hash of all fields, in hex. Unlike a campaign's number, it identifies the campaign across corpora.
     pub fn digest(&self) -> String {
         let json = serde_json::to_string(self).expect("it is plain data");
         format!("{:016x}", super::stable_hash(&json))
@@ -86,8 +87,8 @@ impl Identity {
         self.known.iter().cloned().map(|entry| if has_old_rules { entry.with_old_rules() } else { entry }).collect()
     }
 
-    /// Finds the system that the campaign tests. Earlier releases did not record its name, so for their corpora this
-    /// goes by the name of the scenario that generated the random plans.
+    /// Finds the system that the campaign tests. Earlier releases did not record the system's name. For their corpora,
+    /// this finds the system whose scenario for random plans has the name in `source`.
     pub fn system(&self, systems: Systems) -> Option<&'static AnySystem> {
         if self.system_name.is_empty() {
             systems.iter().find(|system| system.swarm() == self.source)

@@ -92,7 +92,8 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
     }
     for source in incompatible {
         output::print(&format!("{} alone, since it has another campaign:\n", source.dir().display()));
-        status = Assessment::worse_status(status, report_status(source, 0)?);
+        let other_violations = 0;
+        status = Assessment::worse_status(status, report_status(source, other_violations)?);
     }
 
     if uncopied.is_empty() {
@@ -104,11 +105,12 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
 }
 
 /// Prints what the current campaign in a corpus tested across all its shards, and returns the exit status that `fuzz`
-/// would give it. `other_violations` counts violations from other corpora, which also cause status 1.
+/// would give it. `other_violations` counts violations from other corpora, which also cause status 1 (violation).
 fn report_status(corpus: &Corpus, other_violations: u64) -> anyhow::Result<u8> {
     let overview = Overview::read(corpus, &mut Reader::read_only())?;
     let system = overview.system;
     let totals = overview.summary.as_ref().map(|summary| summary.totals.clone()).unwrap_or_default();
+    // `None` means that missing shards may still reach a feature. An empty list means that nothing must be reached.
     let gaps = match overview.summary.as_ref().map(|summary| &summary.campaign) {
         Some(header) if header.expects_full_coverage(system) => {
             if corpus.covers_whole_search(header, system)? {
@@ -142,10 +144,10 @@ fn report_status(corpus: &Corpus, other_violations: u64) -> anyhow::Result<u8> {
 fn merge_corpus(target: &Corpus, source: &Corpus) -> anyhow::Result<Vec<PathBuf>> {
     let mut reader = Reader::read_only();
     let failures = source.failures(&mut reader)?;
-    let mut new = 0;
+    let mut new_failures = 0;
     for failure in &failures {
         if merge_failure(target, failure)? {
-            new += 1;
+            new_failures += 1;
         }
     }
 
@@ -155,14 +157,19 @@ fn merge_corpus(target: &Corpus, source: &Corpus) -> anyhow::Result<Vec<PathBuf>
         count => format!("{count} not copied, so no seeds added"),
     };
     print_notes(&reader);
-    output::print(&format!("{}: {} failures, {new} of them new; {seeds}\n", source.dir().display(), failures.len()));
+    output::print(&format!(
+        "{}: {} failures, {new_failures} of them new; {seeds}\n",
+        source.dir().display(),
+        failures.len()
+    ));
     Ok(uncopied)
 }
 
 /// Returns the failure directories in `source` that the merge lost, because none of their plans is readable. `failures`
 /// are the ones that could be loaded from `source`.
 ///
-/// A failure is lost if `target` has nothing with its fingerprint, or if that fingerprint can stand for several bugs.
+/// A failure without a readable plan is not lost if `target` has a failure with the same fingerprint, and that
+/// fingerprint identifies a single bug.
 fn find_uncopied(target: &Corpus, source: &Corpus, failures: &[CorpusFailure]) -> anyhow::Result<Vec<PathBuf>> {
     let mut missing_fingerprints: BTreeSet<String> =
         failures.iter().map(|failure| failure.record.fingerprint.clone()).collect();
@@ -206,8 +213,9 @@ fn merge_failure(target: &Corpus, incoming: &CorpusFailure) -> anyhow::Result<bo
     Ok(true)
 }
 
-/// Whether two records with the same fingerprint belong in the same directory. If the fingerprint identifies the bug,
-/// they always do. Otherwise each plan has its own directory, so they must describe the very same run.
+/// Whether two saved failures with the same fingerprint belong in the same directory of a corpus. They always do if the
+/// fingerprint identifies the bug. Otherwise each plan has its own directory, so both must come from the same build and
+/// seed.
 fn is_same_failure(one: &FailureRecord, other: &FailureRecord) -> bool {
     let is_same_run = one.build == other.build && one.seed == other.seed;
     one.ingredients == other.ingredients && (one.ingredients.is_none() || is_same_run)
@@ -329,7 +337,8 @@ enum NewSeeds {
     Ignored(u64),
 }
 
-/// Merges the state of one source shard into the same shard of the target's campaign, so that no seed counts twice.
+/// Adds the finished seeds and totals of one shard (a subset of the seeds) from another corpus to the same shard of the
+/// campaign `header` in `target`. No seed counts twice. Returns how many were new, and whether they could be added.
 fn merge_shard(target: &Corpus, header: &Header, incoming: &ShardState) -> anyhow::Result<NewSeeds> {
     let (files, _lock) = target.lock_shard(header, incoming.shard)?;
     let mut other_shards = target.shard_states(header, &mut Reader::read_only())?;

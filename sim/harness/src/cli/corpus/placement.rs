@@ -5,8 +5,10 @@
 //! or a null pointer. Each of their plans therefore gets its own directory and is never replaced, and limits keep the
 //! corpus from filling up with duplicates.
 //!
-//! The *ingredients* of such a plan are its step kinds, crash points and choices. Those that remain after shrinking are
-//! its *cause*, which *explains* any other failure that has the same fingerprint and all of these ingredients.
+//! The *ingredients* of such a plan are its step kinds, crash points (file operations after which a machine crashes)
+//! and choices (values picked from the system file). The ingredients that remain after shrinking are the failure's
+//! *cause*. A shrunk failure *explains* any other failure that has the same fingerprint, and whose ingredients include
+//! that cause.
 
 use std::path::{Path, PathBuf};
 
@@ -24,11 +26,13 @@ use crate::{
     system::KnownEntry,
 };
 
-/// The most failing plans that a campaign saves for what looks like one bug: the same fingerprint, and the same step
-/// kinds, crash points and choices, or at least those that a shrunk plan needs. Further plans are mostly duplicates.
+/// The most failing plans that a campaign saves for what looks like one bug, because further plans are mostly
+/// duplicates. Failures with the same fingerprint look like one bug if their plans have the same step kinds, crash
+/// points and choices, or if they all include those that a shrunk plan needs.
 const PLANS_PER_CAUSE_MAX: usize = 4;
 
-/// A campaign stops saving plans for a fingerprint once it has this many that no shrunk failure explains.
+/// A campaign stops saving plans for a fingerprint once it has saved this many that it cannot attribute to an already
+/// shrunk failure. This bounds the size of the corpus.
 const UNEXPLAINED_PLANS_MAX: usize = 32;
 
 /// The result of offering a failing run to the corpus.
@@ -180,8 +184,8 @@ impl Corpus {
     }
 }
 
-/// Returns a saved failure that makes it unnecessary to save a new run, whose fingerprint can stand for several bugs.
-/// Returns `None` if the run should get its own directory.
+/// Returns the saved failure of which a new failing run (`record`) counts as a duplicate, or `None` if the run should
+/// get its own directory. This applies if one fingerprint can stand for several bugs.
 ///
 /// For a failure that the user tolerates, one plan per `known` entry is enough. Other failures are saved until the
 /// current campaign reaches [`PLANS_PER_CAUSE_MAX`] or [`UNEXPLAINED_PLANS_MAX`].

@@ -1,7 +1,7 @@
 //! `corpus prune`: removes resolved failures, and the damaged files that earlier commands renamed.
 //!
 //! New, ongoing, known and rare failures stay. A rare bug may still exist, and so may a resolved one. The command
-//! therefore removes the last plan for a cause only if the evidence of a fix is as strong as `confirm` requires.
+//! therefore removes the last plan of a bug only if the evidence of a fix is as strong as `confirm` requires.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -92,8 +92,9 @@ fn group_by_cause(failures: &[ClassifiedFailure]) -> Vec<Vec<&ClassifiedFailure>
     groups.into_values().collect()
 }
 
-/// Given the saved failures for one bug, returns the one with the smallest plan if it must survive pruning. That is the
-/// case if all of them are resolved, but the passes since could still be luck by the standard of `confirm`.
+/// Given the saved failures for one bug, returns the one with the smallest plan if it must survive pruning. A plan must
+/// survive if all these failures are resolved, but too few seeds passed since to meet the stricter standard of
+/// `confirm`.
 fn plan_to_retain<'a>(group: &[&'a ClassifiedFailure]) -> Option<&'a ClassifiedFailure> {
     let all_resolved = group.iter().all(|classified| classified.status == Status::Resolved);
     let is_fix_uncertain = group.iter().any(|classified| classified.sightings.luck() > fix_confidence::FIXED_THRESHOLD);

@@ -53,12 +53,13 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Returns a reader that only takes notes about damaged files, and so needs no lock.
+    /// Returns a reader of corpus files that only takes notes about damaged ones, and so needs no lock.
     pub fn read_only() -> Self {
         Self { is_repairing: false, notes: Vec::new() }
     }
 
-    /// Returns a reader that also renames damaged files. The caller must hold the lock that protects these files.
+    /// Returns a reader of corpus files that takes notes about damaged ones, and renames them to `*.damaged`. The
+    /// caller must hold the lock that protects these files.
     pub fn repairing() -> Self {
         Self { is_repairing: true, notes: Vec::new() }
     }

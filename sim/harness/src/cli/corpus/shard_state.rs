@@ -1,4 +1,5 @@
-//! Records which seeds one shard of a campaign has finished, so that the campaign can resume after any crash.
+//! Records which seeds one shard of a campaign has finished, so that the campaign can resume after any crash. A *shard*
+//! is the subset of the seeds that one process runs.
 //!
 //! Each shard has a state file, and a journal with one line per run since that file was written. A run is appended to
 //! the journal only after its failure, if any, is on disk. From time to time, a *checkpoint* rewrites the state file
@@ -35,14 +36,15 @@ use crate::{
     plan::files::UsedFiles,
 };
 
-/// A shard folds its journal into its state file once the journal is larger than both this and the state file.
+/// A campaign rewrites its state file and empties its journal of finished runs once the journal is larger than both
+/// this and the state file.
 const CHECKPOINT_JOURNAL_BYTES_MIN: u64 = 256 << 10;
 
 /// The most failing seeds that a corpus lists as examples for one fingerprint.
 const EXAMPLE_SEEDS_MAX: usize = 8;
 
-/// For one fingerprint, the most distinct combinations of step kinds, crash points and choices whose failing seeds are
-/// counted separately.
+/// For one fingerprint, the most distinct combinations of step kinds, crash points and choices whose failing seeds a
+/// corpus counts separately. These counts tell apart bugs that share the fingerprint.
 const INGREDIENT_LISTS_MAX: usize = 256;
 
 /// The progress of one shard of a campaign: its finished seeds and their results. This is the content of its state
@@ -65,8 +67,8 @@ pub struct ShardState {
     /// Whether this shard replayed the failures of earlier campaigns. Only one shard in a corpus needs to.
     #[serde(default)]
     pub has_replayed: bool,
-    /// The failures from earlier campaigns that this shard's replays reproduced, by
-    /// [`still_fail_key`](super::failure::CorpusFailure::still_fail_key).
+    /// The failures from earlier campaigns that still occurred when this shard replayed their plans. Each is named by
+    /// its [`still_fail_key`](super::failure::CorpusFailure::still_fail_key).
     #[serde(default)]
     pub still_fail: BTreeSet<String>,
     /// The host files that the shard's runs used, with their hashes. If one changes, that counts as a new build.
@@ -95,7 +97,8 @@ impl ShardState {
         }
     }
 
-    /// Returns the number of seeds that both states have finished. Their shard counts may differ.
+    /// Returns the number of seeds that both shards finished, so that a merge does not count them twice. The shards may
+    /// divide the seeds differently, as `1/2` and `1/3` do.
     pub fn count_common_seeds(&self, other: &ShardState) -> u64 {
         if self.shard == other.shard {
             return self.finished.intersection_len(&other.finished);
@@ -151,8 +154,8 @@ impl ShardState {
         Some(last_seed.saturating_add(1))
     }
 
-    /// Adds the runs in a journal, and returns the number of damaged lines. An incomplete last line is ignored, because
-    /// a crash or a concurrent writer can leave one.
+    /// Adds the finished runs in the contents of a journal file, and returns the number of damaged lines. An incomplete
+    /// last line is ignored, because a crash or a concurrent writer can leave one.
     fn apply_journal(&mut self, journal: &[u8]) -> usize {
         let complete_len = journal.iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
         let mut damaged_lines = 0;
@@ -315,8 +318,8 @@ impl ShardWriter {
     }
 }
 
-/// Takes the lock file of a shard without waiting, and returns the file that holds it. Fails if another process is
-/// running the shard.
+/// Locks the lock file of a shard without waiting, and returns the open file. Closing it releases the lock. Fails if
+/// another process is running the shard.
 pub fn try_lock(path: &Path) -> anyhow::Result<File> {
     let cannot_lock = || format!("cannot use the lock {}", path.display());
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(path).with_context(cannot_lock)?;

@@ -2,8 +2,8 @@
 //! decide whether the failure counts as resolved.
 //!
 //! One fingerprint can stand for both a frequent bug and a rare one, and fixing the first says nothing about the
-//! second. The counts therefore err on the side of "not fixed": the failure rate includes only runs that certainly had
-//! this cause, and passes count only after the last campaign that may have had it.
+//! second. The counts therefore err on the side of "not fixed": the failure rate includes only the runs that certainly
+//! hit this bug, and passes count only after the last campaign that may have hit it.
 
 use super::{
     directory::CampaignSummary,
@@ -32,8 +32,8 @@ pub fn count(failure: &CorpusFailure, same_fingerprint: &[CorpusFailure], campai
     let passes =
         since.iter().filter(|summary| is_comparable(summary)).map(|summary| summary.totals.count(Class::Pass)).sum();
 
-    // A partial fix may have lowered the rate in any campaign. So try starting the count at each campaign with a hit,
-    // and take the count for which the later passes are most likely to be luck.
+    // A partial fix may have lowered the rate in any campaign. So try starting the count at each campaign with a hit.
+    // Then take the most cautious count: the one under which the later passes are most likely to be luck.
     let mut running_total = Sightings { passes, ..Sightings::default() };
     let mut candidates = Vec::new();
     for summary in until_last_affected.iter().rev().filter(|summary| is_comparable(summary)) {
@@ -47,19 +47,19 @@ pub fn count(failure: &CorpusFailure, same_fingerprint: &[CorpusFailure], campai
     candidates.into_iter().max_by(|one, other| one.luck().total_cmp(&other.luck())).unwrap_or_default()
 }
 
-/// Whether any seed of a campaign may have hit this failure's bug: it failed with the same fingerprint, and its plan is
-/// not known to lack a step, crash point or choice that the bug needs.
+/// Whether any seed of a campaign may have hit this failure's bug: it failed with the same fingerprint, and its plan
+/// may have had every step, crash point and choice that the bug needs.
 fn may_have_hit(record: &FailureRecord, summary: &CampaignSummary) -> bool {
     let Some(found) = summary.failures.get(&record.fingerprint) else { return false };
     let ruled_out = found.by_ingredients.iter().filter(|(ingredients, _)| !record.could_explain(ingredients));
     found.count > ruled_out.map(|(_, runs)| runs).sum()
 }
 
-/// Counts the seeds of a campaign that hit this failure's bug, leaving out those that another saved failure with the
-/// same fingerprint but a different cause could also explain.
+/// Counts the seeds of a campaign that certainly hit this failure's bug. A seed is left out if its plan also has all
+/// the steps and choices that a different bug in `same_fingerprint` needs.
 fn count_certain_hits(record: &FailureRecord, same_fingerprint: &[CorpusFailure], summary: &CampaignSummary) -> u64 {
     let Some(found) = summary.failures.get(&record.fingerprint) else { return 0 };
-    // Without ingredients, the fingerprint identifies the bug.
+    // If the record lists no possible causes, the fingerprint identifies the bug.
     let Some(own_ingredients) = &record.ingredients else { return found.count };
 
     let fits_another_cause = |ingredients: &[String]| {

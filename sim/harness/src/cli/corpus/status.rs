@@ -1,8 +1,8 @@
 //! Classifies each failure in a corpus as new, ongoing, known, rare or resolved.
 //!
-//! A failure still exists if a seed of the current campaign hit it, or if its saved plan still fails. It is resolved
-//! only if its plan passes under the conditions of the original failure, and so many seeds passed since that
-//! [luck](crate::cli::fixed) is an unlikely explanation. Until then, it is rare.
+//! A failure still exists if a seed of the current campaign hit it, or if its saved plan still fails. To be resolved,
+//! its plan must pass under the conditions of the original failure. In addition, enough seeds must have passed since,
+//! so that [luck](crate::cli::fix_confidence) is an unlikely explanation. A failure that is neither is rare.
 
 use serde::Serialize;
 use serde_json::json;
@@ -172,6 +172,8 @@ fn classify_all(
 }
 
 /// Determines whether one saved failure is new, ongoing, known, rare or resolved in the `current` campaign.
+/// `same_fingerprint` holds all saved failures with its fingerprint, and `sightings` says how often its bug was hit and
+/// how many seeds passed since.
 fn classify(
     failure: &CorpusFailure,
     same_fingerprint: &[CorpusFailure],
@@ -210,8 +212,8 @@ fn seeds_with_fingerprint(failure: &CorpusFailure, summary: &CampaignSummary) ->
     summary.failures.get(&failure.record.fingerprint).map_or(0, |found| found.count)
 }
 
-/// Whether the current campaign saw this particular failure: it saved the plan, reproduced it in a replay, or hit a
-/// fingerprint that is enough to identify it.
+/// Whether the current campaign saw this particular failure. It did if it saved the failure's plan, or reproduced the
+/// failure in a replay. A seed with the same fingerprint also counts, if the fingerprint identifies the bug.
 fn still_exists(failure: &CorpusFailure, current: &CampaignSummary) -> bool {
     let record = &failure.record;
     let replay = record.replay_result(&current.campaign.identity);
@@ -230,7 +232,7 @@ fn still_exists(failure: &CorpusFailure, current: &CampaignSummary) -> bool {
 }
 
 /// Whether the current campaign is the first to find a failure's bug. If earlier campaigns had the same fingerprint,
-/// the failure is new only once shrinking shows that its cause is.
+/// the failure counts as new only after shrinking shows that it needs different steps or choices.
 fn is_new(failure: &CorpusFailure, current: &CampaignSummary, earlier: &[CampaignSummary]) -> bool {
     let record = &failure.record;
     let has_new_fingerprint = earlier.iter().all(|summary| seeds_with_fingerprint(failure, summary) == 0);
@@ -269,6 +271,7 @@ mod tests {
         verdict::Class,
     };
 
+    /// Returns the build and the source of plans that all campaigns in these tests share.
     fn identity() -> Identity {
         Identity { build: "b".to_owned(), source: "s".to_owned(), ..Identity::default() }
     }
@@ -325,6 +328,7 @@ mod tests {
         }
     }
 
+    /// Classifies saved failures as new, ongoing and so on, given the current campaign and the earlier ones.
     fn statuses(failures: Vec<CorpusFailure>, current: &CampaignSummary, earlier: &[CampaignSummary]) -> Vec<Status> {
         classify_all(failures, Some(current), earlier).iter().map(|classified| classified.status).collect()
     }
@@ -333,6 +337,7 @@ mod tests {
         statuses(vec![failure], current, earlier)[0]
     }
 
+    /// Builds a failure that campaign 1 saved, and whose last replay had this result.
     fn replayed(result: ReplayResult) -> CorpusFailure {
         let mut failure = failure(1);
         failure.record.replay = Some(Replay { identity_digest: identity().digest(), result });

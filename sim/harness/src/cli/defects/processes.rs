@@ -20,7 +20,7 @@ pub struct SearchTask {
     pub limits: SearchLimits,
 }
 
-/// Performs the searches in up to `jobs` parallel child processes.
+/// Searches for the historic bug of each task, in up to `jobs` parallel child processes.
 ///
 /// Returns one result per task, in order, and the errors of the searches whose process failed. The result of such a
 /// search is `None`.
@@ -28,13 +28,15 @@ pub fn run_searches(tasks: Vec<SearchTask>, jobs: usize) -> (Vec<Option<Search>>
     let bar = progress::bar(tasks.len() as u64);
     // Adjacent tasks with equal limits can share a process. Large groups are split, so that all threads get work.
     let groups = tasks.chunk_by(|one, other| one.limits == other.limits);
-    let batches = Mutex::new(groups.flat_map(|group| group.chunks(tasks.len().div_ceil(jobs))).enumerate());
+    let batch_size = tasks.len().div_ceil(jobs);
+    let batches = groups.flat_map(|group| group.chunks(batch_size));
+    let pending_batches = Mutex::new(batches.enumerate());
     let finished = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..jobs.min(tasks.len()) {
             scope.spawn(|| {
                 loop {
-                    let next_batch = batches.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    let next_batch = pending_batches.lock().unwrap_or_else(PoisonError::into_inner).next();
                     let Some((index, batch)) = next_batch else { return };
                     let results = run_batch(batch);
                     finished.lock().unwrap_or_else(PoisonError::into_inner).push((index, results));
@@ -64,14 +66,16 @@ pub fn run_searches(tasks: Vec<SearchTask>, jobs: usize) -> (Vec<Option<Search>>
 /// Performs several searches in one child process, and returns a result for each. A single defect can crash that
 /// process, so if it fails, each search is retried in a process of its own.
 fn run_batch(tasks: &[SearchTask]) -> Vec<anyhow::Result<Search>> {
-    match (run_child(tasks), tasks) {
-        (Ok(searches), _) => searches.into_iter().map(Ok).collect(),
-        (Err(error), [SearchTask { defect, limits, .. }]) => {
-            let first_seed = limits.first_seed;
-            vec![Err(error.context(format!("the search for {defect} from seed {first_seed} failed")))]
-        }
-        (Err(_), _) => tasks.chunks(1).flat_map(run_batch).collect(),
+    let error = match run_child(tasks) {
+        Ok(searches) => return searches.into_iter().map(Ok).collect(),
+        Err(error) => error,
+    };
+    if let [only_task] = tasks {
+        let defect = &only_task.defect;
+        let first_seed = only_task.limits.first_seed;
+        return vec![Err(error.context(format!("the search for {defect} from seed {first_seed} failed")))];
     }
+    tasks.chunks(1).flat_map(run_batch).collect()
 }
 
 /// Starts one child process for the searches in `tasks`, which must differ only in their defect, and waits for its
@@ -79,7 +83,7 @@ fn run_batch(tasks: &[SearchTask]) -> Vec<anyhow::Result<Search>> {
 fn run_child(tasks: &[SearchTask]) -> anyhow::Result<Vec<Search>> {
     let SearchTask { system_file, limits, .. } = &tasks[0];
     let mut command = Command::new("/proc/self/exe");
-    command.arg("defects").arg(crate::cli::worker::parent_option());
+    command.arg("defects").arg(crate::cli::worker::exit_with_parent_option());
     command.arg(format!("--from={}", limits.first_seed)).arg(format!("--seconds={}", limits.cpu_seconds_max));
     if let Some(runs) = limits.runs_max {
         command.arg(format!("--runs={runs}"));

@@ -11,10 +11,11 @@ use crate::any::AnySystem;
 /// The format version of the result file that `defects --out` writes. `--compare` rejects any other version.
 const FORMAT_VERSION: u64 = 1;
 
-/// With `--compare`, a search may run about this many times as many seeds as the defect needed on average before.
+/// Sets how many seeds `defects --compare` tries before a historic bug counts as lost: about this factor times the
+/// average number of seeds that the earlier searches needed to find it.
 ///
-/// If the defect was found twice, the repeated search then fails by chance in one of a hundred comparisons. If it was
-/// found three times, it fails in one of five hundred.
+/// For a bug that was found twice, the repeated search then fails by chance in one of a hundred comparisons. For a bug
+/// that was found three times, it fails in one of five hundred.
 const COMPARE_RUNS_FACTOR: u64 = 20;
 
 /// The results of the `defects` command: how quickly random plans found each historic bug. This is the content of
@@ -38,7 +39,7 @@ pub struct Row {
     /// The checker that catches the bug in the scripted scenario that re-enacts it, if there is one.
     #[serde(rename = "expected")]
     pub expected_check: Option<String>,
-    /// One search per base seed, or only the first if that found nothing.
+    /// One search per starting seed (see `--bases`), or only the first search if it found nothing.
     pub searches: Vec<Search>,
 }
 
@@ -50,8 +51,9 @@ impl Row {
 
     /// Returns what `--compare` should see when it repeats the first search.
     ///
-    /// Returns `None` if the defect is not found reliably enough to compare: the first search missed it, its checker
-    /// caught it in no other search, or that took more than `mean_runs_max` seeds per find.
+    /// Returns `None` unless the defect is found reliably enough to compare. The first search must have found it, the
+    /// same checker must have caught it in another search too, and a find must take at most `mean_runs_max` seeds on
+    /// average.
     pub fn expectation(&self, mean_runs_max: u64) -> Option<Expectation<'_>> {
         let first = self.searches.first()?;
         let Finding { check, .. } = first.found.as_ref()?;
@@ -69,8 +71,8 @@ impl Row {
         self.searches.iter().filter_map(|search| search.found.as_ref())
     }
 
-    /// Lists the checkers that caught the defect, for the table. If the one that catches it in its scripted scenario is
-    /// not among them, that one follows in parentheses.
+    /// Lists the checkers that caught the defect, for the table. If a different checker catches the defect in its
+    /// scripted scenario, that checker follows in parentheses.
     fn format_checkers(&self) -> String {
         let mut checks: Vec<&str> = self.findings().map(|finding| finding.check.as_str()).collect();
         checks.sort_unstable();
@@ -103,8 +105,8 @@ impl Results {
         Self { version: FORMAT_VERSION, seconds, rows: Vec::new() }
     }
 
-    /// Serializes the results with `serialize`, which selects compact or pretty JSON. If the command was called by its
-    /// earlier name, the version is stored under the key `zoo`, as its callers expect.
+    /// Serializes the results with `serialize`, which selects compact or pretty JSON. `is_zoo` means that the command
+    /// was called by its earlier name, `zoo`. The version is then stored under the key `zoo`, as such callers expect.
     pub fn to_json(
         &self,
         serialize: fn(&Self) -> serde_json::Result<String>,
@@ -193,6 +195,7 @@ mod tests {
     use super::*;
     use crate::counter::Counter;
 
+    /// Builds the result of a search that ran `runs` seeds. `check` is the checker that caught the bug, if any did.
     fn search(first_seed: u64, runs: u64, check: Option<&str>) -> Search {
         let found = check.map(|check| Finding {
             seed: first_seed + runs,

@@ -1,7 +1,7 @@
 //! Searches for defects within the current process, which is a child of the `defects` command.
 //!
-//! Each seed's random plan runs once for every defect that is still being searched for. If it fails, control runs
-//! without any defect check that the defect is really to blame.
+//! Each seed's random plan runs once for every defect that is still being searched for. If it fails, the plan runs
+//! again without any defect, to check that the defect is really to blame. These reruns are called *control runs*.
 
 use serde::{Deserialize, Serialize};
 
@@ -34,11 +34,12 @@ pub struct Search {
     pub first_seed: u64,
     /// The number of seeds that ran.
     pub runs: u64,
-    /// The CPU time that the search would have needed on its own, including its control runs.
+    /// The CPU time that the search would have needed on its own, including the reruns with the bug disabled.
     pub cpu_seconds: f64,
     /// The run that caught the bug, if any did.
     pub found: Option<Finding>,
-    /// The seeds whose plans also failed with the bug disabled, with their own random numbers or with other ones.
+    /// The seeds whose plans also failed with the bug disabled, in a rerun with the same or with different random
+    /// numbers.
     #[serde(rename = "fails_sound", default, skip_serializing_if = "Vec::is_empty")]
     pub fails_without_defect: Vec<u64>,
 }
@@ -63,12 +64,13 @@ pub struct Finding {
     pub fingerprint: String,
 }
 
-/// The number of additional control runs that use other random numbers than the plan's own. A failure is blamed on a
-/// defect only if the plan passes without that defect in all of these, as well as with its own random numbers.
+/// How often a failing plan is rerun with its defect disabled and with different random numbers. The failure is blamed
+/// on the defect only if the plan passes in all of these control runs, and in one more with its own random numbers.
 pub const CONTROLS: u64 = 3;
 
-/// Returns the options for the control run with this number, from 0 to [`CONTROLS`]. Control 0 keeps the plan's random
-/// numbers, and each of the others uses different ones from the start of the run.
+/// Returns the options for a control run, which repeats a failing plan with its defect disabled. `control` goes from 0
+/// to [`CONTROLS`]. Control 0 keeps the plan's random numbers, and each of the others uses different ones from the
+/// start of the run.
 pub fn with_other_details(control: u64) -> RunOptions {
     let redraw = (control > 0).then_some(Redraw { at_ns: 0, seed: control });
     RunOptions { redraw, ..RunOptions::default() }
@@ -128,8 +130,8 @@ pub(super) fn search_for_defects(
 
 /// Runs a plan once for each defect, with only that defect enabled, and returns the results in the same order.
 ///
-/// For several defects, this uses the system's faster way of sharing work between those runs, if it has one. A single
-/// defect has nothing to share, so it needs no fork.
+/// Some systems can share work between the runs for several defects, which is faster. A single defect has nothing to
+/// share, so it always gets an ordinary run.
 fn run_with_each_defect(plan: &AnyPlan, defects: &[String]) -> anyhow::Result<Vec<Tried>> {
     if defects.len() > 1
         && let Some(runs) = plan.system.typed.try_defects(plan, defects)
@@ -146,8 +148,8 @@ fn run_with_each_defect(plan: &AnyPlan, defects: &[String]) -> anyhow::Result<Ve
     Ok(runs)
 }
 
-/// Whether a plan that enables no defect still ends in a violation, either with its own random numbers or in one of
-/// [`CONTROLS`] runs with other ones.
+/// Whether a plan that enables no defect still ends in a violation, so that a defect cannot be blamed for its failure.
+/// The plan runs with its own random numbers, and then up to [`CONTROLS`] times with different ones.
 fn any_control_fails(plan: &AnyPlan) -> bool {
     (0..=CONTROLS).any(|control| {
         let result = plan.system.backend.run(plan, &with_other_details(control), None);

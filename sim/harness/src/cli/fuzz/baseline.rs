@@ -15,8 +15,9 @@ use crate::{
     verdict::Class,
 };
 
-/// The baseline file, in the working directory, that `fuzz` uses without `--baseline`. It does not apply to system
-/// files or to campaigns with `--focus`.
+/// The file in the working directory that records how often runs normally report each kind of event. `fuzz` compares a
+/// campaign with it unless `--baseline` names another. It does not apply to system files or to campaigns with
+/// `--focus`.
 const DEFAULT_BASELINE_FILE: &str = "facts-baseline.toml";
 
 /// The arguments of `fuzz` that concern the baseline.
@@ -42,8 +43,9 @@ pub(super) enum Baseline {
 }
 
 impl BaselineArgs {
-    /// Decides whether the campaign compares with a baseline, updates it or has none, and reads the file for a
-    /// comparison. A shard has none, because its seeds may cover only some kinds of plans.
+    /// Decides what the campaign does with the baseline file, which records how often runs report each kind of event:
+    /// compare with it, update it, or ignore it. For a comparison, this reads the file. A shard ignores it, because its
+    /// seeds may cover only some kinds of plans.
     pub(super) fn open(&self, source: &PlanSource, shard: Shard) -> Result<Baseline, Refused> {
         let system = source.tested.system;
         let is_explicit = self.baseline.is_some();
@@ -80,7 +82,7 @@ impl BaselineArgs {
 
 impl Baseline {
     /// Returns the name of each kind of fact (reported event) that vanished or became much rarer than in the baseline,
-    /// with a message for the user. Returns none unless the campaign compares with a baseline.
+    /// with a message for the user. The list is empty unless the campaign compares with a baseline.
     pub(super) fn rarer_facts(&self, totals: &Totals) -> Vec<(String, String)> {
         match self {
             Self::Compare(baseline) => passing_run_shares(totals).rarer_than(baseline),
@@ -88,8 +90,9 @@ impl Baseline {
         }
     }
 
-    /// With `--update-baseline`, writes the baseline file if the campaign passed, and returns a note on whether it did.
-    /// Fails if there were too few passing runs. Without that option, this does nothing.
+    /// With `--update-baseline`, writes to the baseline file how many passing runs reported each kind of event,
+    /// provided that the campaign passed. Returns a note for the user on whether the file was written, or `None`
+    /// without that option. Fails if there were too few passing runs.
     pub(super) fn update(&self, system_name: &str, totals: &Totals, passed: bool) -> anyhow::Result<Option<String>> {
         let Self::Update(path) = self else { return Ok(None) };
         if !passed {

@@ -1,8 +1,9 @@
 //! Turns the results of a campaign into test cases for CI servers.
 //!
-//! There is one case for the canary, one for each reason why the campaign is inconclusive, and one for each bug in the
-//! corpus. Individual runs get none, because a campaign has millions of them. A bug's case is named after its
-//! fingerprint and cause, so that the server recognises it in later jobs, and it passes once the bug is resolved.
+//! There is one case for the canary (a plan that must fail), one for each reason why the campaign is inconclusive, and
+//! one for each bug in the corpus. Individual runs get none, because a campaign has millions of them. A bug's case is
+//! named after its fingerprint and cause, so that the server recognises it in later jobs, and it passes once the bug is
+//! resolved.
 
 use crate::{
     cli::{
@@ -19,13 +20,14 @@ use crate::{
     verdict::Class,
 };
 
-/// Returns the CI test cases for a finished campaign: the canary if there is one, each reason why the campaign is
-/// inconclusive, and each distinct bug in the corpus.
+/// Returns the CI test cases for a finished campaign: the canary (a plan that must fail) if there is one, each reason
+/// why the campaign is inconclusive, and each distinct bug in the corpus.
 pub(super) fn for_campaign(overview: &Overview, assessment: &Assessment, has_canary: bool) -> Vec<Case> {
     let mut cases = Vec::new();
     if has_canary {
         // The campaign would have stopped if the canary had passed.
-        cases.push(for_canary(true));
+        let canary_failed = true;
+        cases.push(for_canary(canary_failed));
     }
     cases.extend(assessment.cases());
     cases.extend(overview.distinct_bugs().into_iter().map(|(bug, _)| for_failure(bug)));
@@ -44,6 +46,7 @@ pub(super) fn for_canary(canary_failed: bool) -> Case {
 /// Returns the failed CI test case for a kind of fact (reported event) that vanished or became much rarer than in the
 /// baseline file.
 pub(super) fn for_rarer_fact(fact: &str, message: &str) -> Case {
+    // A violation class makes CI servers show a failure instead of an error.
     Case { class: Class::Liveness, ..campaign_error(&format!("baseline: {}", inline(fact)), &inline(message)) }
 }
 
@@ -74,6 +77,7 @@ fn for_failure(classified: &ClassifiedFailure) -> Case {
         Status::Rare => {
             let headline =
                 "absent, but the campaign is too small to call it resolved, or its replay proves nothing".to_owned();
+            // CI servers show this class as skipped.
             Case { class: Class::Unarmed, headline, ..case }
         }
         Status::Resolved => Case { class: Class::Pass, ..case },

@@ -1,7 +1,8 @@
 //! Finds the cause of a shrunk failure: the step kinds, crash points and choices that it needs.
 //!
-//! Shrinking already removed the unnecessary steps. But it cannot tell whether a choice matters, because a plan
-//! contains only the value that was picked. So this module tries the other values from the campaign's system file.
+//! Shrinking already removed the unnecessary steps. But it cannot tell whether a *choice* matters: a list of values in
+//! the system file, from which each plan picks one. A plan contains only the picked value. So this module tries the
+//! other values from the campaign's system file.
 
 use std::{ops::ControlFlow, time::Instant};
 
@@ -21,8 +22,9 @@ const SEEDS_PER_ALTERNATIVE: u64 = 3;
 /// Returns the step kinds, crash points and choices that a shrunk failure needs, or `None` if its fingerprint is enough
 /// to identify the bug. `setup` is the campaign's system file, and `known` lists the failures that the user tolerates.
 ///
-/// A choice stays in the cause unless runs before `deadline` reproduce the failure with each of its other values.
-/// Otherwise a `known` entry with this cause would also accept a failure with a value that is meant to be safe.
+/// A choice is a value that the plan picked from a list in the system file. It is dropped from the result only if runs
+/// before `deadline` reproduce the failure with each of the other values. Dropping it sooner would let a `known` entry
+/// with this cause accept a failure with a value that is meant to be safe.
 pub fn find(
     pool: Pool,
     shrunk: &ShrunkPlan,

@@ -2,7 +2,7 @@
 //! plans given to `--plan`.
 //!
 //! A bug that still exists is then reported as ongoing, even if no new seed finds it. The result is stored in the
-//! failure's record, so that it survives a merge.
+//! failure's `verdict.json`, so that it survives a merge.
 
 use std::ops::ControlFlow;
 
@@ -24,6 +24,12 @@ use crate::{
     },
     verdict::Class,
 };
+
+/// The position in [`CorpusFailure::plans`] of a failure's smallest plan: the shrunk one if it exists.
+const SMALLEST_PLAN: usize = 0;
+
+/// The position in [`CorpusFailure::plans`] of the original plan, for a failure that also has a shrunk one.
+const ORIGINAL_OF_SHRUNK_PLAN: usize = 1;
 
 /// Replays the violations that earlier campaigns saved and the plans given to `--plan`, and stores the results in the
 /// corpus. Does nothing if a shard of this campaign already did that.
@@ -61,8 +67,8 @@ pub(super) fn replay_saved_failures(campaign: &mut Campaign) -> anyhow::Result<(
     campaign.writer.checkpoint()
 }
 
-/// Writes the result of each replay to its failure's record, under the corpus lock. `results` is in the same order as
-/// `failures`.
+/// Stores in each failure's `verdict.json` whether its replay still failed, under the corpus lock. `results` is in the
+/// same order as `failures`.
 fn store_results(campaign: &Campaign, failures: &[CorpusFailure], results: &[ReplayResult]) -> anyhow::Result<()> {
     let Campaign { corpus, header, source, .. } = campaign;
     let _lock = corpus.lock()?;
@@ -74,6 +80,7 @@ fn store_results(campaign: &Campaign, failures: &[CorpusFailure], results: &[Rep
             continue;
         }
         latest.record.replay = Some(Replay { identity_digest: header.identity.digest(), result: *result });
+        // Without a system file, a failure lists its step kinds only if a `when` clause needed them when it was saved.
         if known::any_has_cause(&header.identity.known) && !source.tested.system.needs_system_file {
             latest.fill_in_ingredients();
         }
@@ -92,7 +99,7 @@ struct Replayer<'a> {
 /// The results so far of replaying one saved failure, which may take several runs.
 #[derive(Default)]
 struct ReplayProgress {
-    /// The greatest [`ReplayResult`] so far, or `None` while no run has tested anything.
+    /// The worst result so far, in the order of [`ReplayResult`], or `None` while no run has tested anything.
     result: Option<ReplayResult>,
     /// Why a run tested nothing, or why a plan could not run in this campaign. It is shown if `result` stays `None`.
     why_untested: Option<String>,
@@ -115,9 +122,9 @@ impl Replayer<'_> {
     fn replay_failures(&mut self, failures: &[CorpusFailure]) -> anyhow::Result<Vec<ReplayResult>> {
         let mut progress: Vec<ReplayProgress> = failures.iter().map(|_| ReplayProgress::default()).collect();
 
-        let smallest_plans = self.prepare_jobs(failures, 0, &mut progress);
+        let smallest_plans = self.prepare_jobs(failures, SMALLEST_PLAN, &mut progress);
         self.run_jobs(&smallest_plans, ReplayResult::Fails, &mut progress)?;
-        let original_plans = self.prepare_jobs(failures, 1, &mut progress);
+        let original_plans = self.prepare_jobs(failures, ORIGINAL_OF_SHRUNK_PLAN, &mut progress);
         self.run_jobs(&original_plans, ReplayResult::OnlyOriginalFails, &mut progress)?;
         for attempt in 0..RETRY_SEEDS {
             let retries = retry_jobs(&progress, attempt);
@@ -132,8 +139,9 @@ impl Replayer<'_> {
         Ok(progress.iter().map(|progress| progress.result.unwrap_or(ReplayResult::Unknown)).collect())
     }
 
-    /// Adapts one plan of each failure that has not been reproduced yet to the current build. `plan_index` is 0 for the
-    /// smallest plan, and 1 for the original of a shrunk failure. Plans that cannot be adapted are noted in `progress`.
+    /// Returns a replay job for each failure that has not been reproduced yet, with its plan adapted to the current
+    /// build. `plan_index` selects that plan: [`SMALLEST_PLAN`] or [`ORIGINAL_OF_SHRUNK_PLAN`]. Plans that cannot be
+    /// adapted are noted in `progress`.
     fn prepare_jobs(
         &self,
         failures: &[CorpusFailure],
@@ -189,8 +197,8 @@ impl Replayer<'_> {
         Ok(())
     }
 
-    /// Runs each `--plan` file that records a failure with its own seed, which the campaign may never reach, and saves
-    /// any violation.
+    /// Runs each `--plan` file that records a failure, and saves any violation. The plan keeps its original seed,
+    /// because the campaign may never reach that seed.
     fn replay_plan_files(&mut self) -> anyhow::Result<()> {
         let plans = self.campaign.source.plans_with_recorded_failure();
         for done in self.run_plans(&plans)? {

@@ -220,7 +220,8 @@ impl Reporter {
         }
     }
 
-    /// Prints the results at the end of the campaign, after any warnings about `known` entries that matched loosely.
+    /// Prints the results at the end of the campaign, after any warnings about `known` entries that matched only by the
+    /// looser rules of release 0.5.0.
     pub fn final_report(&self, report: &FinalReport<'_>, shard: Shard) {
         known::warn_about_loose_matches(report.known, report.totals.known.keys());
         if self.is_json {
@@ -277,7 +278,8 @@ pub struct FinalReport<'a> {
     pub gaps: &'a [Gap],
     /// Each kind of fact (reported event) that vanished or became much rarer than in the baseline, with a message.
     pub rarer_facts: &'a [(String, String)],
-    /// Whether the corpus has runs from enough shards that an unreached step, knob or fault can fail the campaign.
+    /// Whether an unreached step, plan setting or fault can fail the campaign. It cannot while other shards, which run
+    /// other seeds, may still reach it.
     pub is_whole_search: bool,
     /// The exit status that the runs deserve, and any reasons why they are inconclusive.
     pub assessment: &'a Assessment,
@@ -297,8 +299,8 @@ impl FinalReport<'_> {
     /// Builds the `report` event, which is the last line of `fuzz --json`.
     fn to_json(&self, shard: Shard) -> serde_json::Value {
         let totals = self.totals;
-        // As in earlier releases, `points_reached` also lists evidence rows. Obligations and targeted crash points are
-        // left out, because they have their own fields.
+        // As in earlier releases, `points_reached` also counts what the runs did and checked. The rows that belong to
+        // the fields `obligations` and `explored` are left out.
         let is_listed = |row: &Row| !matches!(row, Row::Met(_) | Row::Lacking(..) | Row::Against(..) | Row::Aim(_));
         let mut points_reached = totals.points_reached.clone();
         points_reached.extend(released::legacy_counts(self.overview.system, &totals.evidence, is_listed));
@@ -367,7 +369,7 @@ impl FinalReport<'_> {
 }
 
 /// Formats a new or ongoing failure for the campaign's final report, with how to reproduce it and how to accept it as
-/// known. `plan_count` is the number of saved plans with the same cause.
+/// known. `plan_count` is the number of saved plans that look like the same bug.
 fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u64) -> String {
     let record = &bug.failure.record;
     let seeds = counted(bug.count, "seed");

@@ -43,7 +43,7 @@ impl Shard {
 
     /// Returns this shard's seeds from `first` to `last`, inclusive.
     pub fn seeds(self, first: u64, last: u64) -> impl Iterator<Item = u64> {
-        // An open range would overflow at `u64::MAX`.
+        // `successors` stops at `u64::MAX`, where an open range would overflow.
         let positions = std::iter::successors(Some(first / self.count), |position| position.checked_add(1));
         positions
             .map_while(move |position| self.seed_at(position))
@@ -90,7 +90,8 @@ impl FromStr for Shard {
 
     fn from_str(text: &str) -> Result<Self, String> {
         // `parse` alone would also accept a leading `+`.
-        let number = |text: &str| text.parse::<u64>().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()));
+        let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        let number = |text: &str| if is_digits(text) { text.parse::<u64>().ok() } else { None };
         let parts = text.split_once('/').and_then(|(index, count)| Some((number(index)?, number(count)?)));
         match parts {
             None => Err(format!("`{text}` is not a shard; write `1/3` for the first of three, or `auto`")),
@@ -218,6 +219,7 @@ mod tests {
 
     use super::*;
 
+    /// Determines the shard as `--shard auto` would, in an environment that has only these variables.
     fn detect(variables: &[(&str, &str)]) -> Result<Shard, String> {
         let variables: BTreeMap<&str, &str> = variables.iter().copied().collect();
         Shard::from_env(|name| variables.get(name).map(|value| (*value).to_owned()))

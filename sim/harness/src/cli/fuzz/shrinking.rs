@@ -1,7 +1,7 @@
 //! Chooses which of a campaign's failures to shrink, shrinks them one at a time, and stores the results in the corpus.
 //!
-//! Every improvement is written immediately, so an interrupted search resumes from there. Once a search completes, the
-//! failure is shrunk again only if another build finds it.
+//! Every smaller plan is written immediately, so interrupted shrinking resumes from that plan. Once shrinking
+//! completes, the failure is shrunk again only if another build finds it.
 
 use std::{
     cmp::Reverse,
@@ -24,8 +24,8 @@ use crate::{
     result::RunResult,
 };
 
-/// A campaign skips shrinking a failure once it has shrunk this many others that look like the same bug, because they
-/// have the same fingerprint and need only steps and choices that this failure's plan also has.
+/// A campaign skips shrinking a failure once it has shrunk this many others that look like the same bug. Such a failure
+/// has the same fingerprint, and needs only steps and choices that the skipped failure's plan also has.
 const SHRUNK_PER_CAUSE_MAX: usize = 2;
 
 /// Shrinks up to `failures_max` of this shard's failures that still need it, for at most `budget` each. Returns whether
@@ -53,8 +53,9 @@ pub(super) fn shrink_pending(campaign: &Campaign, budget: Duration, failures_max
     Ok(false)
 }
 
-/// Updates a failure's record in the corpus after shrinking it, which took `elapsed`. If that succeeded, this first
-/// spends up to half the `budget` on finding out which steps and choices cause the failure.
+/// Stores the outcome of shrinking a failure in its `verdict.json`. `elapsed` is the time that shrinking took. If
+/// shrinking succeeded, this first spends up to half the `budget` on finding out which steps and choices cause the
+/// failure.
 fn store_result(
     campaign: &Campaign,
     failure: &mut CorpusFailure,
@@ -110,7 +111,8 @@ fn store_result(
 /// Picks the next saved violation to shrink, among those whose fingerprint this shard hit. It skips known failures, the
 /// directories in `tried`, and failures that are already shrunk or look like duplicates of shrunk ones.
 ///
-/// The newest failures come first, because time may run out, and then those that resemble the fewest shrunk ones.
+/// Time may run out, so failures from the newest campaign come first. Among those, it prefers the failure with the
+/// fewest already shrunk duplicates.
 fn next_to_shrink(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> anyhow::Result<Option<CorpusFailure>> {
     let failures = campaign.corpus.failures(&mut Reader::read_only())?;
     let header = &campaign.header;
@@ -138,8 +140,8 @@ fn next_to_shrink(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> a
     Ok(failures.iter().filter(needs_shrinking).min_by_key(priority).cloned())
 }
 
-/// Whether a failure deserves another attempt at shrinking. It does unless the last attempt used this build, and either
-/// completed or took the whole `budget`.
+/// Whether a failure deserves another attempt at shrinking. A failure that this `build` has not tried yet always does.
+/// Otherwise, the last attempt must be incomplete, and must have taken less than `budget`.
 fn has_budget_left(record: &FailureRecord, build: &str, budget: Duration) -> bool {
     match &record.shrunk {
         Some(shrunk) if shrunk.build == build => !shrunk.is_done && shrunk.spent_s < budget.as_secs(),
@@ -156,14 +158,14 @@ fn shrink_failure(
     failure: &CorpusFailure,
     budget: Duration,
 ) -> anyhow::Result<Result<shrink::ShrunkPlan, String>> {
-    let runner = Shrinker { pool: campaign.pool, deadline: Instant::now() + budget };
-    let Some((plan, first_result)) = find_starting_plan(&runner, failure)? else {
+    let shrinker = Shrinker { pool: campaign.pool, deadline: Instant::now() + budget };
+    let Some((plan, first_result)) = find_starting_plan(&shrinker, failure)? else {
         return Ok(Err("not shrunk, because the plan no longer fails in this way".to_owned()));
     };
 
     let path = failure.dir.join(SHRUNK_PLAN_FILE);
     let mut write_failed = false;
-    let searched = runner.search(&plan, first_result, |best| {
+    let searched = shrinker.search(&plan, first_result, |best| {
         let written = write_shrunk_plan(campaign, &path, best);
         write_failed |= written.is_err();
         written
@@ -172,7 +174,7 @@ fn shrink_failure(
         Ok(shrunk) => {
             if !interrupt::happened() {
                 write_shrunk_plan(campaign, &path, &shrunk)?;
-                shrunk.write_page(&runner.pool, &path, budget)?;
+                shrunk.write_page(&shrinker.pool, &path, budget)?;
             }
             Ok(Ok(shrunk))
         }
@@ -181,8 +183,8 @@ fn shrink_failure(
     }
 }
 
-/// Writes a shrunk plan to `path` under the corpus lock, unless another shard has written one with fewer steps for the
-/// same build and fingerprint.
+/// Writes a shrunk plan to `path` under the corpus lock. Does nothing if another process already wrote a plan with
+/// fewer steps there, for the same build and fingerprint.
 fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &shrink::ShrunkPlan) -> anyhow::Result<()> {
     let _lock = campaign.corpus.lock()?;
     if let Ok(existing) = input::any_plan_file(campaign.corpus.systems, path)
@@ -198,10 +200,10 @@ fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &shrink::ShrunkPl
 
 /// Reruns a failure's shrunk plan and then its original, and returns the first that still fails with the same class and
 /// fingerprint, together with its result. Shrinking starts from that plan.
-fn find_starting_plan(runner: &Shrinker, failure: &CorpusFailure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
+fn find_starting_plan(shrinker: &Shrinker, failure: &CorpusFailure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
     let record = &failure.record;
     for (_, plan) in failure.plans() {
-        let (result, _) = runner.run_confirmed(plan)?;
+        let (result, _) = shrinker.run_confirmed(plan)?;
         if result.verdict.class == record.class && result.verdict.fingerprint == record.fingerprint {
             return Ok(Some((plan.clone(), result)));
         }

@@ -71,7 +71,8 @@ impl PlanSource {
             _ => String::new(),
         };
         let tested = tested.with_paths(paths)?;
-        let setups = plans.iter().chain(tested.setup().filter(|_| is_random));
+        let random_plans_setup = if is_random { tested.setup() } else { None };
+        let setups = plans.iter().chain(random_plans_setup);
         let programs: String =
             progress::during("listing the programs", || setups.map(AnyPlan::expected_file_hashes).collect());
         setup_text.push_str(&programs);
@@ -111,7 +112,8 @@ impl PlanSource {
     }
 
     /// Returns the plan for a seed, with the campaign's defects enabled. With `--plan`, successive seeds cycle through
-    /// the files. The error describes a failed recording run that the generator needed.
+    /// the files. The error holds a failed recording run, which the generator needed to find the points at which to
+    /// inject faults.
     pub fn plan(&self, seed: u64) -> PlanningResult {
         let mut plan = match self.plan_file_index(seed) {
             None => self.tested.try_plan(self.tested.system.swarm(), seed, &GenerateOptions::default())?,
@@ -133,7 +135,7 @@ impl PlanSource {
     /// Returns the system file from which random plans are generated, in the form of a plan without steps. Returns
     /// `None` if there is no system file, or if the plans come from `--plan`.
     pub fn setup(&self) -> Option<&AnyPlan> {
-        self.tested.setup().filter(|_| self.is_random())
+        if self.is_random() { self.tested.setup() } else { None }
     }
 
     /// Adapts a plan that an earlier campaign saved, so that it tests this campaign's system file and programs. The
@@ -151,8 +153,9 @@ impl PlanSource {
         with_failure.map(|regression| &regression.plan).collect()
     }
 
-    /// If a seed ran a `--plan` file that records a failure, checks that the run met the conditions of that failure,
-    /// and otherwise changes its verdict to `unarmed`. Also notes in the run's evidence whether it tested that file.
+    /// Decides whether the run of a `--plan` file says anything about the failure that the file records. A pass that
+    /// missed the conditions of that failure becomes `unarmed` (proves nothing). The decision is also counted in
+    /// `result`, so that the campaign can tell whether each file was tested. Does nothing for random plans.
     pub fn validate_pass(&self, seed: u64, result: &mut RunResult) {
         let Some(index) = self.plan_file_index(seed) else { return };
         let regression = &self.regressions[index];
@@ -163,8 +166,8 @@ impl PlanSource {
         }
     }
 
-    /// Removes the names of the host files that a run used from its evidence, and returns them in the form that
-    /// [`PlanSource::locate_file`] expects.
+    /// Removes the names of the host files that a run used from `result`, and returns them in the form that
+    /// [`PlanSource::locate_file`] expects. The corpus records these files, to notice when one changes.
     pub fn take_used_files(&self, plan: &AnyPlan, result: &mut RunResult) -> Vec<String> {
         let names = result.evidence.take_used_files();
         if self.is_random() {
@@ -194,8 +197,8 @@ impl PlanSource {
         }
     }
 
-    /// Collects everything that determines the result of a seed. The campaign in a corpus can be resumed only if it has
-    /// the same identity.
+    /// Collects everything that determines the result of a seed: the build, the system file and the source of the
+    /// plans. The campaign in a corpus can be resumed only if it has the same identity.
     pub fn identity(&self) -> Identity {
         let system = self.tested.system;
         let source = if self.is_random() {

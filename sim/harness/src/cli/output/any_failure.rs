@@ -62,13 +62,13 @@ fn violation_title(plan: &AnyPlan, result: &RunResult) -> Option<String> {
     if !verdict.class.is_violation() {
         return None;
     }
-    let what = outcome_label(verdict.class, &verdict.check);
+    let outcome = outcome_label(verdict.class, &verdict.check);
     Some(if plan.is_recording {
-        format!("{what} in a recording run")
+        format!("{outcome} in a recording run")
     } else if verdict.check == TEST_CHECKER {
-        format!("{what} with seed {}", plan.seed)
+        format!("{outcome} with seed {}", plan.seed)
     } else {
-        format!("{what} with seed {} (scenario {})", plan.seed, plan.scenario)
+        format!("{outcome} with seed {} (scenario {})", plan.seed, plan.scenario)
     })
 }
 
@@ -110,7 +110,7 @@ pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -
     {
         append_section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines);
     } else if result.timeline.is_empty() {
-        // A run without a timeline failed outside of the plan's steps, so its last events say more.
+        // A run without a timeline failed outside of the plan's steps, so show its last events instead.
         let start = result.last_events.len().saturating_sub(SHORT_REPORT_EVENTS);
         append_section(&mut text, "last events", &result.last_events[start..]);
     } else {
@@ -134,7 +134,8 @@ pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -
     text
 }
 
-/// Returns the simulated time of a run's verdict. Like all times in a report, it counts from the plan's first step.
+/// Returns the simulated time at which a run failed or ended. Like all times in a report, it counts from the plan's
+/// first step.
 fn verdict_time(result: &RunResult) -> Nanos {
     Nanos(result.verdict.time_ns.saturating_sub(result.stats.began_ns))
 }
@@ -249,8 +250,9 @@ fn script_section(plan: &AnyPlan, result: &RunResult) -> String {
 /// when they check only the verdict, which no explanation can change.
 const SKIP_EXPLANATIONS_VARIABLE: &str = "REENACT_SKIP_EXPLANATIONS";
 
-/// Asks the system to explain a violation if that is cheap, and returns the text with the script that repeats the
-/// operations. Explaining can take many runs, so only reports that a person reads include it.
+/// Returns the report lines that explain a violation, such as the lost writes that cause it, followed by a shell script
+/// that repeats the plan's operations on a real server. The system searches for an explanation only if that is cheap.
+/// Even so, it can take many runs, so only reports that a person reads include it.
 pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
     if std::env::var_os(SKIP_EXPLANATIONS_VARIABLE).is_some() {
         return script_section(plan, result);
@@ -258,8 +260,9 @@ pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
     explanation_with_depth(plan, result, Depth::IfCheap)
 }
 
-/// Asks the system to explain a violation, with as many extra runs as `depth` allows, and returns the text with the
-/// script that repeats the operations. Returns an empty string for other verdicts, and after an interruption.
+/// Returns the report lines that explain a violation, followed by a shell script that repeats the plan's operations on
+/// a real server. The system may do as many extra runs as `depth` allows. Returns an empty string for other verdicts,
+/// and after an interruption.
 pub fn explanation_with_depth(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
     if !result.verdict.class.is_violation() || interrupt::happened() {
         return String::new();
@@ -268,8 +271,8 @@ pub fn explanation_with_depth(plan: &AnyPlan, result: &RunResult, depth: Depth) 
     lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script_section(plan, result)
 }
 
-/// Returns the system's explanation of a failure. If the same failure also occurs without faults, no fault can explain
-/// it, so this returns only the script that repeats the operations.
+/// Returns the report lines that explain a failure, and a shell script that repeats the plan's operations on a real
+/// server. If the same failure also occurs without faults, no fault can explain it, so only the script is returned.
 pub fn explanation_if_faults_matter(plan: &AnyPlan, done: &FinishedJob) -> String {
     if done.blame.as_ref().is_some_and(Blame::reproduces_without_faults) {
         script_section(plan, &done.result)

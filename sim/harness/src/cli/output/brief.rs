@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The maximum number of "not checked" lines in the short summary. The last one counts the rest.
-const GAPS_SHOWN: usize = 2;
+const NOT_CHECKED_LINES_MAX: usize = 2;
 
 /// The maximum number of items that the "not tested yet" line names. These are obligations: things that the system file
 /// declares, and that at least one run must exercise.
@@ -30,8 +30,8 @@ pub(crate) fn passing_summary(system: &AnySystem, tally: &Tally, obligations: &[
     text + &not_checked_lines(system, &tally.totals.evidence) + &not_tested_line(tally, obligations)
 }
 
-/// Returns a "not checked" line for each of the first [`GAPS_SHOWN`] things that the runs were unable to check, in
-/// alphabetical order.
+/// Returns a "not checked" line for each of the first [`NOT_CHECKED_LINES_MAX`] things that the runs were unable to
+/// check, in alphabetical order.
 fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
     let mut gaps = Vec::new();
     for (row, _) in evidence.rows() {
@@ -41,17 +41,21 @@ fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
     }
     gaps.sort();
 
-    let omitted = gaps.len().saturating_sub(GAPS_SHOWN);
+    let omitted = gaps.len().saturating_sub(NOT_CHECKED_LINES_MAX);
     let mut text = String::new();
-    for (number, gap) in (1..).zip(&gaps).take(GAPS_SHOWN) {
-        let suffix = if number == GAPS_SHOWN && omitted > 0 { format!("; and {omitted} more") } else { String::new() };
+    for (number, gap) in (1..).zip(&gaps).take(NOT_CHECKED_LINES_MAX) {
+        let suffix = if number == NOT_CHECKED_LINES_MAX && omitted > 0 {
+            format!("; and {omitted} more")
+        } else {
+            String::new()
+        };
         text += &format!("not checked: {gap}{suffix}\n");
     }
     text
 }
 
-/// Returns the line that names the parts of the system file which no run exercised, preceded by the kinds of faults
-/// that were injected. It is empty if all were exercised.
+/// Returns the "not tested yet" line, which names the parts of the system file (`obligations`) that no run exercised.
+/// The line begins with the kinds of faults that were injected. It is empty if every part was exercised.
 fn not_tested_line(tally: &Tally, obligations: &[Obligation]) -> String {
     let unmet: Vec<&Obligation> =
         obligations.iter().filter(|obligation| obligation.state != ObligationState::Met).collect();
@@ -88,7 +92,8 @@ fn operations_clause(evidence: &Evidence) -> String {
     }
 }
 
-/// Names the first [`UNMET_SHOWN`] untested subjects and counts the rest, as in "the faults `cut`, `kill` and 2 more".
+/// Names the first [`UNMET_SHOWN`] untested parts of the system file and counts the rest, as in "the faults `cut`,
+/// `kill` and 2 more".
 fn list_subjects(subjects: &[String]) -> String {
     let names = obligations::join_subjects(subjects.iter().take(UNMET_SHOWN).map(String::as_str));
     match subjects.len().saturating_sub(UNMET_SHOWN) {

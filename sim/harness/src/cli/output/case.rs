@@ -3,7 +3,8 @@
 use super::{any_failure, text::inline};
 use crate::{any::AnyPlan, plan::Plan, result::RunResult, run::Outcome, system::System, verdict::Class};
 
-/// The prefix of a known failure's headline. It is all that distinguishes such a case from an unarmed run.
+/// The prefix of the headline of a CI test case for a failure that the user listed as known. Such a case has the class
+/// of a run that proves nothing (`Unarmed`), so only this prefix tells the two apart.
 const KNOWN_PREFIX: &str = "known failure: ";
 
 /// One test case for a CI server: a run, or one kind of failure in a campaign.
@@ -50,8 +51,8 @@ impl Case {
     /// Creates the case for a run of a type-erased plan, with its verdict class but without a failure report.
     pub(crate) fn for_run(plan: &AnyPlan, result: &RunResult) -> Self {
         let mut name = if plan.is_recording { plan.title() } else { format!("seed {}", plan.seed) };
-        if let Some(history) = &plan.history {
-            name.push_str(&format!(", events of {history}"));
+        if let Some(incident) = &plan.history {
+            name.push_str(&format!(", events of {incident}"));
         }
         if !plan.defects.is_empty() {
             name.push_str(&format!(", with the defect {}", plan.defects.join(", ")));
@@ -90,7 +91,8 @@ impl Case {
         }
     }
 
-    /// Marks this case as a known failure, which CI servers show as skipped, like an unarmed run.
+    /// Marks this case as a failure that the user listed as known. It gets the class `Unarmed`, which CI servers show
+    /// as skipped.
     pub(crate) fn into_known(self) -> Self {
         Self { class: Class::Unarmed, headline: format!("{KNOWN_PREFIX}{}", self.fingerprint), ..self }
     }

@@ -20,11 +20,11 @@ use crate::{
 /// The maximum number of names in a "never reached" line of a campaign's totals. The rest are only counted.
 const NAMES_MAX: usize = 12;
 
-/// Formats a campaign's totals as rows of names and values, followed by the `gaps` that no run reached.
+/// Formats a campaign's totals as rows of names and values, followed by the features that no run reached (`gaps`).
 ///
-/// `is_whole` is false if the totals cover only one shard. Only a whole campaign fails because of an unreached step,
-/// knob or fault.
-pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
+/// `is_whole_search` is false if the totals cover only some shards (subsets of the seeds). Only a whole campaign fails
+/// because of an unreached step, plan setting or fault.
+pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole_search: bool) -> String {
     let mut text = String::new();
     let mut row = |name: &str, value: String| text.push_str(&format!("{name:<22} {value}\n"));
     row("seeds", format!("{}: {}", totals.runs, class_counts(totals)));
@@ -57,7 +57,7 @@ pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole:
     for name in totals.unarmed_scenarios() {
         row("unarmed", format!("{name}: too few runs reached the trigger to prove anything"));
     }
-    text.push_str(&unreached_lines(totals, gaps, is_whole));
+    text.push_str(&unreached_lines(totals, gaps, is_whole_search));
     text
 }
 
@@ -78,9 +78,10 @@ pub(crate) fn class_counts(totals: &Totals) -> String {
     counts.collect::<Vec<_>>().join(", ")
 }
 
-/// Lists the steps, knobs, faults and other targets that no run of a campaign reached, separating those left out on
-/// purpose. If a step, knob or fault is missing without a reason, a last line says whether that fails the campaign.
-fn unreached_lines(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
+/// Returns the lines that list the steps, knobs (plan settings), faults and other features that no run of a campaign
+/// reached, separating those left out on purpose. If a step, knob or fault is missing without a reason, a last line
+/// says whether that fails the campaign.
+fn unreached_lines(totals: &Totals, gaps: &[Gap], is_whole_search: bool) -> String {
     let mut text = String::new();
     for target in Target::ALL {
         let mut row = |what: &str, value: &str| {
@@ -109,7 +110,7 @@ fn unreached_lines(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
     if unexplained.is_empty() {
         return text;
     }
-    if !is_whole {
+    if !is_whole_search {
         text.push_str("A shard sees only a part of the search, so only the merged campaign fails because of this.\n");
     } else if totals.runs >= RUNS_MIN {
         text.push_str(&format!(
@@ -123,7 +124,7 @@ fn unreached_lines(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
     text
 }
 
-/// Returns a campaign's totals, and the `gaps` that no run reached, for `--json`.
+/// Returns the `coverage` object of `fuzz --json`: a campaign's totals, and the features that no run reached (`gaps`).
 pub fn as_json(totals: &Totals, gaps: &[Gap]) -> serde_json::Value {
     json!({
         "seeds": totals.runs,

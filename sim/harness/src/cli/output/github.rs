@@ -21,7 +21,8 @@ const ANNOTATIONS_MAX: usize = 10;
 /// The size limit for the job summary of one workflow step. It stays below GitHub's own limit of 1 MiB.
 const SUMMARY_BYTES_MAX: usize = 1_000_000;
 
-/// The space that a job summary needs for its title and the count of failures. If less is left, nothing is appended.
+/// The space that a GitHub job summary needs for its title and the count of failures. If less is left, nothing is
+/// appended.
 const SUMMARY_BYTES_MIN: usize = 1_000;
 
 /// The size at which one failure's report, or its commands, are truncated in the job summary.
@@ -171,6 +172,7 @@ mod tests {
 
     use super::*;
 
+    /// Builds the failed case for the seed `number`, with `text` as its report. Equal `kind`s give equal fingerprints.
     fn case(number: usize, kind: usize, text: &str) -> Case {
         Case {
             suite: "snapshot-gc".to_owned(),

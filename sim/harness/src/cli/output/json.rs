@@ -19,7 +19,7 @@ use crate::{
 /// Returns the `--json` object for one run: its plan's scenario and seed, its verdict and failures, and what it did and
 /// checked.
 pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
-    // Suspects are positions in the plan, but users count steps from 1.
+    // Suspects are the steps that may have caused the failure. They are stored from 0, but users count from 1.
     let suspects: Option<Vec<_>> =
         result.story.as_ref().map(|story| story.suspects.iter().map(|position| position + 1).collect());
     json!({
@@ -41,8 +41,8 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
     })
 }
 
-/// Returns the `--json` object for the evidence of one or more runs: what they checked and left unchecked, their
-/// assertions, and their client operations.
+/// Returns the `evidence` object of `--json` for one or more runs. It counts what they checked and left unchecked, the
+/// events that relaxed a checker, their assertions, and their client operations.
 pub(crate) fn evidence(evidence: &Evidence) -> Value {
     let mut lists = BTreeMap::from(["met", "lacking", "against", "gaps", "excuses"].map(|name| (name, Vec::new())));
     let mut checked = BTreeMap::new();

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | violation | `failure` |
 //! | run without a verdict | `error` |
-//! | unarmed run, or known failure | `skipped` |
+//! | run that missed what it was meant to test (unarmed), or known failure | `skipped` |
 //!
 //! A failure's `type` is its fingerprint, so that servers group equal failures. Many servers require the `time`
 //! attribute. It holds the simulated time, because wall-clock time depends on the host.
@@ -74,8 +74,8 @@ fn case_status(case: &Case, bytes_left: &mut usize) -> TestCaseStatus {
     status
 }
 
-/// Returns the JUnit status `skipped`, with `headline` as the reason. An empty headline gets the standard explanation
-/// of an unarmed run.
+/// Returns the JUnit status `skipped`, with `headline` as the reason. If the headline is empty, the reason says that
+/// the run missed what it was meant to test.
 fn skipped(headline: &str) -> TestCaseStatus {
     let reason = match headline {
         "" => "unarmed: the run never reached its trigger, so it proves nothing",
@@ -111,6 +111,7 @@ mod tests {
 
     use super::*;
 
+    /// Builds a case whose texts contain control characters and XML markup. `number` selects one of three suites.
     fn case(number: usize, class: Class) -> Case {
         let unless_pass = |text: String| if class == Class::Pass { String::new() } else { text };
         Case {

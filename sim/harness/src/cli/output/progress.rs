@@ -21,26 +21,30 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts a progress bar for a known number of runs.
 pub fn bar(runs: u64) -> ProgressBar {
-    start(Some(runs), "{bar:30} {pos}/{len} runs, {per_sec}, {eta} left  {msg} {activity}", true)
+    let shows_runs = true;
+    start(Some(runs), "{bar:30} {pos}/{len} runs, {per_sec}, {eta} left  {msg} {activity}", shows_runs)
 }
 
 /// Starts a progress counter for an unknown number of runs.
 pub fn spinner() -> ProgressBar {
-    start(None, "{spinner} {pos} runs in {elapsed}, {per_sec}  {msg} {activity}", true)
+    let shows_runs = true;
+    start(None, "{spinner} {pos} runs in {elapsed}, {per_sec}  {msg} {activity}", shows_runs)
 }
 
 /// Shows `message` as the progress while `work` runs, and returns its result.
 #[doc(hidden)]
 pub fn during<T>(message: &str, work: impl FnOnce() -> T) -> T {
-    let bar = start(None, "{msg} {activity}", false);
+    let shows_runs = false;
+    let bar = start(None, "{msg} {activity}", shows_runs);
     bar.set_message(message.to_owned());
     let result = work();
     bar.finish_and_clear();
     result
 }
 
-/// Starts a progress display. On a terminal, it is drawn from the indicatif `template`. Otherwise, a thread prints a
-/// line periodically, which includes the number of runs if `shows_runs` is set.
+/// Starts a progress display for a total of `runs`, if that is known. On a terminal, it is drawn from the indicatif
+/// `template`. Otherwise, a thread prints a line periodically, which includes the number of runs if `shows_runs` is
+/// set.
 fn start(runs: Option<u64>, template: &str, shows_runs: bool) -> ProgressBar {
     let is_terminal = std::io::stderr().is_terminal();
     let target = if is_terminal { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };

@@ -23,7 +23,8 @@ pub struct Server {
 }
 
 impl Args {
-    /// Checks that the JUnit file can be written, and detects GitHub Actions. Call it before the first run.
+    /// Returns the destinations for CI results, after checking that the JUnit file can be written and detecting GitHub
+    /// Actions. Call it before the first run.
     pub fn server(&self) -> Result<Server, input::Refused> {
         if let Some(path) = &self.junit {
             input::out_file("--junit", path)?;

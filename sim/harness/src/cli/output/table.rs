@@ -15,11 +15,13 @@ use crate::{
     verdict::Class,
 };
 
-/// The headers of the totals table after the scenario's name. The first four match the counts from [`outcome_counts`].
+/// The column headers of the table that `run` prints, after the scenario's name. The first four match the counts from
+/// [`outcome_counts`].
 const COLUMNS: [&str; 6] = ["passed", "failed", "unarmed", "errors", "operations", "simulated"];
 
-/// The maximum number of distinct reasons listed for unarmed runs, or for steps that did nothing, without `--verbose`.
-const CAUSES_SHOWN: usize = 5;
+/// Without `--verbose`, `run` lists at most this many distinct reasons why runs proved nothing, or why steps had no
+/// effect.
+const REASONS_SHOWN: usize = 5;
 
 /// The index of the `operations` column in the totals table, counting the scenario's name as column 0.
 const OPERATIONS_COLUMN: usize = 5;
@@ -53,13 +55,13 @@ pub fn tally(tally: &Tally, is_verbose: bool) -> String {
 
     let has_too_many_unarmed = tally.unarmed_rows().next().is_some();
     if is_verbose || has_too_many_unarmed || !tally.idle_steps_in_unarmed_runs.sorted().is_empty() {
-        text.push_str(&cause_list("runs that were unarmed", &tally.why_unarmed, is_verbose));
+        text.push_str(&reason_list("runs that were unarmed", &tally.why_unarmed, is_verbose));
     }
     let idle = if is_verbose { &tally.idle_steps } else { &tally.idle_steps_in_unarmed_runs };
     let title = if is_verbose { "steps that did nothing (this is normal)" } else { "steps that did nothing" };
-    text.push_str(&cause_list(title, idle, is_verbose));
-    for (scenario, history) in tally.unarmed_rows() {
-        let events = if history.is_empty() { String::new() } else { format!(", events of {history}") };
+    text.push_str(&reason_list(title, idle, is_verbose));
+    for (scenario, incident) in tally.unarmed_rows() {
+        let events = if incident.is_empty() { String::new() } else { format!(", events of {incident}") };
         text.push_str(&format!("\nunarmed: {scenario}{events}: too many runs prove nothing\n"));
     }
 
@@ -109,18 +111,18 @@ fn scenario_table(tally: &Tally) -> String {
 
 /// Lists the reasons why runs or steps had no effect below `title`, most frequent first, each with its count and an
 /// example. Returns an empty string if there are none.
-fn cause_list(title: &str, causes: &MessageCounts, is_verbose: bool) -> String {
-    let causes = causes.sorted();
-    if causes.is_empty() {
+fn reason_list(title: &str, reasons: &MessageCounts, is_verbose: bool) -> String {
+    let reasons = reasons.sorted();
+    if reasons.is_empty() {
         return String::new();
     }
-    let shown = if is_verbose { causes.len() } else { CAUSES_SHOWN };
+    let shown = if is_verbose { reasons.len() } else { REASONS_SHOWN };
     let mut text = format!("\n{title}, with one example of each kind:\n");
-    for (count, example) in causes.iter().take(shown) {
+    for (count, example) in reasons.iter().take(shown) {
         text.push_str(&format!("{count:>6} × {}\n", text::continued(example, "         ")));
     }
-    if causes.len() > shown {
-        text.push_str(&format!("  {} more kinds; --verbose shows them\n", causes.len() - shown));
+    if reasons.len() > shown {
+        text.push_str(&format!("  {} more kinds; --verbose shows them\n", reasons.len() - shown));
     }
     text
 }
@@ -132,18 +134,19 @@ fn outcome_counts(row: &TallyRow) -> [u64; 4] {
     [row.count(Class::Pass), row.count_if(Class::is_violation), row.count(Class::Unarmed), row.count_if(errors)]
 }
 
-/// Returns a line with the run counts for each upstream issue that the runs re-enacted. Without `is_verbose`, it skips
-/// issues whose runs all passed.
+/// Returns a line with the run counts for each historic incident (an upstream issue, such as a TiKV bug report) that
+/// the runs re-enacted. Without `is_verbose`, it skips issues whose runs all passed.
 fn upstream_issue_lines(tally: &Tally, is_verbose: bool) -> String {
     let mut text = String::new();
-    for ((scenario, history), row) in tally.rows.iter().filter(|((_, history), _)| !history.is_empty()) {
+    for ((scenario, incident), row) in tally.rows.iter().filter(|((_, incident), _)| !incident.is_empty()) {
         let results = outcome_counts(row);
-        if !is_verbose && results[1..].iter().all(|count| *count == 0) {
+        let [_passed, not_passed @ ..] = results;
+        if !is_verbose && not_passed.iter().all(|count| *count == 0) {
             continue;
         }
         let results = results.iter().zip(COLUMNS).filter(|(count, _)| **count > 0);
         let results: Vec<String> = results.map(|(count, name)| format!("{count} {name}")).collect();
-        text.push_str(&format!("  {scenario}, events of {history}: {}\n", results.join(", ")));
+        text.push_str(&format!("  {scenario}, events of {incident}: {}\n", results.join(", ")));
     }
     if text.is_empty() {
         return text;

@@ -50,8 +50,9 @@ impl LogFilter {
     /// Whether a timeline line passes `--only`, `--from`, `--until` and `--region`. `machines` lists all machines of
     /// the plan.
     ///
-    /// Lines that belong to no machine, such as steps, pass `--only`. `regions` applies only to the facts that a
-    /// process reports (`NAME: …`), because the start or exit of a process concerns all regions.
+    /// Lines that belong to no machine, such as steps, pass `--only`. `regions` holds ids of the store's key ranges. It
+    /// applies only to the events that a process reports about itself (`NAME: …`), because the start or exit of a
+    /// process concerns all regions.
     pub(super) fn shows_in_timeline(&self, line: &str, regions: &[u64], machines: &[String]) -> bool {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [time, subject, rest @ ..] = &words[..] else { return true };

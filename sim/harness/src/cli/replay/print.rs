@@ -41,8 +41,8 @@ impl ReplayedRun<'_> {
             Some([]) => ", as recorded",
             Some(_) => ", not as recorded",
         };
-        let what = any_failure::outcome_label(done.result.verdict.class, &done.result.verdict.check);
-        output::print(&format!("{what}{comparison}: {}\n", inline(&self.file.to_string_lossy())));
+        let outcome = any_failure::outcome_label(done.result.verdict.class, &done.result.verdict.check);
+        output::print(&format!("{outcome}{comparison}: {}\n", inline(&self.file.to_string_lossy())));
     }
 
     /// Prints the rest of the report: what changed since the plan was saved, the failure and its explanation, the steps
@@ -77,7 +77,7 @@ impl ReplayedRun<'_> {
         text.push_str(&steps::late_or_idle(plan, &done.result));
         let evidence = &done.result.evidence;
         let mut summary = plan.system.backend.summary(plan, &done.result.stats.coverage, evidence);
-        // A single plan exercises little of the system file, so show only the obligations that no run could meet.
+        // A single plan exercises little of the system file, so list only the parts that no run could exercise.
         summary
             .extend(obligations::impossible(&obligations::from_evidence(plan.system, evidence)).map(Obligation::line));
         text.push_str(&any_failure::summary_lines(&summary, "  "));
@@ -87,8 +87,9 @@ impl ReplayedRun<'_> {
         output::print(&(text + &regression.caveats(&done.result)));
     }
 
-    /// Describes what changed since the plan was saved: the outcome, outdated parts of the plan's setup, and the host
-    /// files that the run uses. If the inputs of a recorded violation changed, it suggests `confirm`.
+    /// Returns the report lines about what changed since the plan was saved: the outcome, outdated parts of the plan's
+    /// setup, and the host files that the run uses. If the inputs of a recorded violation changed, it suggests
+    /// `confirm`.
     fn change_lines(&self) -> String {
         let Self { file, plan, differences, .. } = *self;
         let differences = differences.unwrap_or_default();

@@ -37,7 +37,7 @@ pub struct SeedRuns<'a> {
     seeds: BTreeSet<u64>,
     /// The runs with a violation that is not a known failure.
     failed: RunGroup,
-    /// The runs that prove nothing, because they are unarmed or have no verdict.
+    /// The runs that prove nothing, because they missed what they were meant to test or have no verdict.
     inconclusive: RunGroup,
     /// The steps that had no effect, by step number: the number of such runs, and the reason from the first of them.
     idle_steps: BTreeMap<usize, (u64, IdleStep)>,
@@ -109,8 +109,9 @@ impl<'a> SeedRuns<'a> {
         self.run(&mut extra_seed.into_iter().chain(seeds.iter()), total, &should_stop)
     }
 
-    /// Tries a few more seeds, one at a time, if every run so far was inconclusive and a step that the recorded failure
-    /// needed had no effect. Stops at the first conclusive run. Returns whether there were any seeds to try.
+    /// Tries a few more seeds, one at a time, until a run passes or fails. This happens only if every run so far proved
+    /// nothing, and in one of them a step that the recorded failure needed had no effect. Returns whether there were
+    /// any seeds to try.
     pub fn retry_missed_steps(&mut self) -> std::io::Result<bool> {
         if self.has_conclusive_run() || !self.missed_needed_step {
             return Ok(false);
@@ -156,7 +157,7 @@ impl<'a> SeedRuns<'a> {
 
     /// Warns about each known failure in these runs that an entry of `known` matches only loosely, such as by a prefix
     /// of a test case's name, because it may be a new bug.
-    pub fn warn_about_prefixes(&self) {
+    pub fn warn_about_loose_matches(&self) {
         known::warn_about_loose_matches(&self.regression.plan.body.known_failures, self.totals.known.keys());
     }
 
@@ -164,19 +165,20 @@ impl<'a> SeedRuns<'a> {
     /// [`RegressionPlan::validate_pass`].
     pub fn add(&mut self, done: FinishedJob) {
         let plan = &self.regression.plan;
-        let ran = RunRecord::new(plan, &done.result, false, &plan.body.known_failures);
-        self.totals.add(&ran);
+        let record = RunRecord::new(plan, &done.result, &plan.body.known_failures);
+        self.totals.add(&record);
         self.seeds.insert(done.number);
         if let Some(json) = &mut self.json {
             json.insert(done.number, as_json(&self.regression.with_seed(done.number), &done));
         }
         self.missed_needed_step |= self.regression.missed_needed_step(&done.result);
         for step in &done.result.stats.idle_steps {
-            self.idle_steps.entry(step.step).or_insert((0, step.clone())).0 += 1;
+            let (idle_runs, _) = self.idle_steps.entry(step.step).or_insert((0, step.clone()));
+            *idle_runs += 1;
         }
-        if ran.class.is_void() {
+        if record.class.is_void() {
             self.inconclusive.add(done);
-        } else if ran.class.is_violation() && !ran.is_known {
+        } else if record.class.is_violation() && !record.is_known {
             self.failed.add(done);
         }
     }
@@ -188,8 +190,8 @@ impl<'a> SeedRuns<'a> {
 
     /// Prints the failure with the lowest seed, and how many seeds failed or proved nothing.
     ///
-    /// If no seed failed and `show_inconclusive` is set, it prints the first inconclusive run instead, unless that run
-    /// was merely unarmed while other seeds passed.
+    /// If no seed failed and `show_inconclusive` is set, it prints the first inconclusive run instead. That run is
+    /// omitted if it merely missed what it was meant to test, and other seeds passed.
     pub fn report(&self, show_inconclusive: bool) -> std::io::Result<()> {
         let is_worth_showing = |done: &&FinishedJob| {
             self.totals.count(Class::Pass) == 0
@@ -199,7 +201,12 @@ impl<'a> SeedRuns<'a> {
         let inconclusive = self.inconclusive.first.as_ref().filter(|done| show_inconclusive && is_worth_showing(done));
         if let Some(done) = self.failed.first.as_ref().or(inconclusive) {
             let plan = self.regression.with_seed(done.number);
-            let control = campaign::blame::run_without_faults(&self.pool, &plan, &done.result.verdict, &[])?;
+            let control = campaign::blame::run_without_faults(
+                &self.pool,
+                &plan,
+                &done.result.verdict,
+                campaign::blame::NO_DISABLED_CHECKS,
+            )?;
             output::print(&blame::add_to_report(
                 control.as_ref(),
                 &any_failure::short_report(&plan, &done.result, &done.stderr),

@@ -30,11 +30,11 @@ pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
     text
 }
 
-/// Reruns the plan to record its whole timeline for `--timeline`, and returns the lines that pass `filter` and concern
-/// one of the store's `regions`, if any are given.
+/// Reruns the plan to record its whole timeline for `--timeline`, and returns the lines that pass `filter`. If
+/// `regions` (ids of the store's key ranges) are given, the events that processes report must also concern one of them.
 pub(super) fn timeline(pool: Pool, plan: &AnyPlan, filter: &LogFilter, regions: &[u64]) -> anyhow::Result<String> {
     let log = Some(if regions.is_empty() { TIMELINE_LOG_FILTER } else { VERBOSE_TIMELINE_LOG_FILTER }.to_owned());
-    let job = Job { options: RunOptions { log, ..RunOptions::default() }, ..Job::new(0, plan) };
+    let job = Job { options: RunOptions { log, ..RunOptions::default() }, ..Job::single(plan) };
     let mut lines = Vec::new();
     Pool { forward_stderr: false, ..pool }.run([job].into_iter(), |done| {
         lines = done.result.timeline;

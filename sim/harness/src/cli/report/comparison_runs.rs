@@ -114,7 +114,8 @@ fn classify_variation(variation: &RunResult, failing: &RunResult) -> Without {
     }
 }
 
-/// Finds the passing run that follows the failing one for longest, and returns the first event in which they differ.
+/// Finds the passing run that matches the failing one for longest, by switching to other random numbers as late as
+/// possible. Returns the first event in which the two differ, or `None` if it finds no such run in time.
 ///
 /// Switching to other random numbers after the last event hardly changes a run. So the search moves the switch back in
 /// exponentially growing steps until a run passes, and then bisects to find the latest event from which one does.
@@ -158,8 +159,8 @@ fn nearest_pass(
     first_difference(pool, plan, RunOptions { redraw: Some(redraw), ..RunOptions::default() })
 }
 
-/// Reruns the plan with a few alternative seeds that take over at the simulated time `at_ns`. Returns the lowest one
-/// with which the run passes or is unarmed, if any.
+/// Reruns the plan with a few alternative seeds that take over at the simulated time `at_ns`. Returns the lowest seed
+/// with which the run passes or merely misses what it was meant to test, if there is one.
 fn find_passing_seed(pool: &Pool, plan: &AnyPlan, at_ns: u64) -> anyhow::Result<Option<Redraw>> {
     let options = |seed| RunOptions { redraw: Some(Redraw { at_ns, seed }), ..RunOptions::default() };
     let mut passed = BTreeSet::new();
@@ -202,6 +203,10 @@ fn first_difference(pool: &Pool, plan: &AnyPlan, passing_options: RunOptions) ->
 fn diff_event_files(system: &AnySystem, failing: &Path, passing: &Path) -> anyhow::Result<Option<NearestPass>> {
     /// Stands in for the time of the next event when a run has none.
     const ENDED: u64 = u64::MAX;
+    /// Tells the narrator, which turns events into sentences, to update its state from an event and return nothing.
+    const ONLY_UPDATE_STATE: bool = true;
+    /// Tells the narrator to describe an event, and leave its state unchanged.
+    const ONLY_DESCRIBE: bool = false;
 
     let open = |path: &Path| File::open(path).map(|file| BufReader::new(file).lines());
     let (Ok(mut failing), Ok(mut passing)) = (open(failing), open(passing)) else { return Ok(None) };
@@ -212,21 +217,20 @@ fn diff_event_files(system: &AnySystem, failing: &Path, passing: &Path) -> anyho
     let header: Header = serde_json::from_str(&header)?;
 
     let mut narrator = system.typed.event_narrator(&header);
-    let mut equal = 0;
+    let mut equal_events = 0;
     loop {
         let failing_line = failing.next().transpose()?;
         let passing_line = passing.next().transpose()?;
         if let Some(line) = &failing_line
             && failing_line == passing_line
         {
-            // With `true`, the narrator only updates its state. With `false`, it only describes the event.
-            narrator(line, true)?;
-            equal += 1;
+            narrator(line, ONLY_UPDATE_STATE)?;
+            equal_events += 1;
             continue;
         }
 
         let mut describe = |line: Option<String>| -> anyhow::Result<(u64, String)> {
-            let description = line.map(|line| narrator(&line, false)).transpose()?.flatten();
+            let description = line.map(|line| narrator(&line, ONLY_DESCRIBE)).transpose()?.flatten();
             Ok(description.unwrap_or_else(|| (ENDED, "the run has ended".to_owned())))
         };
         let (failing_ns, failing_text) = describe(failing_line)?;
@@ -236,7 +240,7 @@ fn diff_event_files(system: &AnySystem, failing: &Path, passing: &Path) -> anyho
             return Ok(None);
         }
         if failing_text != passing_text {
-            return Ok(Some(NearestPass { time_ns, equal, here: failing_text, there: passing_text }));
+            return Ok(Some(NearestPass { time_ns, equal: equal_events, here: failing_text, there: passing_text }));
         }
     }
 }

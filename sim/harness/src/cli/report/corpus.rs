@@ -29,10 +29,10 @@ const SHRUNK_PAGE: &str = "shrunk.html";
 
 /// Reads the corpus in `dir`, and renders its HTML report. Returns the HTML, and a one-line headline for the terminal.
 pub fn render(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
-    let folder = Corpus::open(systems, dir)?;
+    let corpus = Corpus::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::read(&folder, &mut reader)?;
-    let earlier = folder.earlier_summaries(&mut reader)?;
+    let overview = Overview::read(&corpus, &mut reader)?;
+    let earlier = corpus.earlier_summaries(&mut reader)?;
 
     let seeds = overview.summary.as_ref().map_or(0, |summary| summary.seeds);
     let mut headline = if overview.failures.is_empty() {
@@ -48,7 +48,7 @@ pub fn render(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> 
     }
 
     let system = overview.system;
-    let with_status = |status| overview.failures.iter().filter(move |sorted| sorted.status == status);
+    let with_status = |status| overview.failures.iter().filter(move |classified| classified.status == status);
     let page = html! {
         header {
             p.kicker { "Failures in " (dir.display()) }
@@ -59,7 +59,7 @@ pub fn render(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> 
                 @if with_status(status).next().is_some() {
                     section aria-labelledby=(status.as_str()) {
                         h2 #(status.as_str()) { (status_heading(status)) }
-                        @for sorted in with_status(status) { (failure_article(system, sorted)) }
+                        @for classified in with_status(status) { (failure_article(system, classified)) }
                     }
                 }
             }
@@ -99,6 +99,7 @@ fn failure_article(
     let steps = plan.map_or_else(Vec::new, |plan| plan.system.typed.step_texts(plan));
     let system = plan.map_or(system, |plan| plan.system);
     let ruled_out_rate = sightings.ruled_out_rate_in_words();
+    let command = failure.reproduce_command().unwrap_or_else(|| failure.missing_plan_note());
     html! {
         article {
             h3 {
@@ -120,7 +121,7 @@ fn failure_article(
             }
             @if *status == Status::Resolved { p.note { (sightings.luck_in_words()) "; " (ruled_out_rate) } }
             @if !steps.is_empty() { pre { (steps.join("\n")) } }
-            pre.commands { code { (failure.reproduce_line().trim_start_matches("Reproduce: ")) } }
+            pre.commands { code { (command) } }
         }
     }
 }
@@ -146,8 +147,9 @@ fn obligations_section(obligations: &[Obligation]) -> Markup {
     }
 }
 
-/// Renders a table of one kind of target at which the campaign aimed faults, such as crash points. For each situation,
-/// it lists the targets that were hit, those that never occurred, and the number not yet tried.
+/// Renders a table of one kind of target at which the campaign aimed faults, such as the file operations after which it
+/// crashes a machine. For each situation (what the system is doing, such as starting), it lists the targets that were
+/// hit, those that never occurred, and the number not yet tried.
 fn targets_section(explored: &Explored) -> Markup {
     let id = explored.kind.replace(' ', "-");
     html! {
@@ -200,12 +202,13 @@ fn assertions_section(summary: &CampaignSummary) -> Markup {
 /// what it never reached.
 fn coverage_section(system: &AnySystem, summary: &CampaignSummary) -> Markup {
     let totals = &summary.totals;
-    let is_random = summary.campaign.expects_full_coverage(system);
-    let gaps = if is_random {
+    let expects_full_coverage = summary.campaign.expects_full_coverage(system);
+    let gaps = if expects_full_coverage {
         gaps::find_without_system_file(system, &summary.campaign.search.left_out, totals)
     } else {
         Vec::new()
     };
+    let is_whole_search = true;
     html! {
         section aria-labelledby="covered" {
             h2 #covered { "What campaign " (summary.campaign.number) " covered" }
@@ -215,7 +218,7 @@ fn coverage_section(system: &AnySystem, summary: &CampaignSummary) -> Markup {
                     (format!("{:.0}", chance * 100.0)) " of the next 100 seeds should reach a new one."
                 }
             }
-            pre { (coverage::table(system, totals, &gaps, true)) }
+            pre { (coverage::table(system, totals, &gaps, is_whole_search)) }
         }
     }
 }

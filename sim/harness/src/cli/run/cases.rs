@@ -1,5 +1,8 @@
 //! Lists the cases of a standalone test suite (one without servers from a system file): the failing ones grouped by
 //! cause for the terminal and `--json`, and all of them for CI servers.
+//!
+//! Failures come from the seeds, and from the *baseline* runs before them: simulated runs without delays, and one run
+//! outside the simulation.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -53,14 +56,15 @@ impl WorstOutcomes {
     }
 }
 
-/// The distinct failures of a standalone test suite, sorted by [`Cause`].
+/// The distinct failures of a user's test suite, sorted by their diagnosis ([`Cause`]), such as a race.
 #[derive(Default)]
 pub struct FailingCases(Vec<FailingCase>);
 
-/// One distinct failure (by fingerprint) of a standalone test suite, with what the report says about it.
+/// One distinct failure (by fingerprint) of a user's test suite, with what the report says about it.
 struct FailingCase {
     finding: Finding,
-    /// The seeds with which it occurred. Empty if only the baseline runs before the seeds found it.
+    /// The seeds with which it occurred. Empty if only a baseline run (without injected delays, or outside the
+    /// simulation) found it.
     seeds: Vec<u64>,
     /// The shortest thread stall that is known to cause it.
     delay: Option<Nanos>,
@@ -74,7 +78,8 @@ impl FailingCases {
     /// Groups the test failures in the `failed` runs by fingerprint, and determines each one's cause, which may take
     /// further runs with shorter delays. `runs` is the number of seeds that passed or had a new failure.
     ///
-    /// Also adds the failures that only the baseline runs found, and saves their plans in `out`.
+    /// Also adds the failures that only the baseline runs (without injected delays, or outside the simulation) found,
+    /// and saves their plans in `out`.
     pub fn new(failed: &[&FailedRun], runs: u64, experiments: &dyn Experiments, out: &Path) -> Self {
         let mut by_fingerprint = BTreeMap::<&str, FailingCase>::new();
         for run @ FailedRun { plan, done, .. } in failed.iter().copied() {
@@ -161,8 +166,8 @@ impl FailingCases {
         self.0.iter().map(entry).collect()
     }
 
-    /// Returns a CI result for each test case in `outcomes`, and for each failure that is not among them, sorted by
-    /// name.
+    /// Returns a CI result for each test case in `outcomes`, and for each failure of the test suite that is not among
+    /// them. The results are sorted by name.
     pub fn ci_cases(&self, outcomes: &WorstOutcomes) -> Vec<Case> {
         let mut cases = BTreeMap::new();
         for (name, outcome) in &outcomes.0 {
@@ -193,7 +198,8 @@ impl FailingCases {
         cases.into_values().collect()
     }
 
-    /// Returns CI results only for the failures that the baseline runs found and no seed reproduced.
+    /// Returns CI results only for the failures that no seed reproduced. The baseline runs found those, without
+    /// injected delays or outside the simulation.
     pub fn baseline_ci_cases(&self) -> Vec<Case> {
         let is_baseline_only = |case: &Case| {
             self.0.iter().any(|entry| entry.seeds.is_empty() && inline(&entry.finding.fingerprint) == case.fingerprint)
@@ -207,7 +213,8 @@ impl FailingCase {
     /// cause.
     fn from_run(failure: &ReportedFailure, FailedRun { plan, done, files }: &FailedRun) -> Self {
         let commands = files.as_ref().map(|files| any_failure::follow_up_commands(plan.system, Class::Safety, files));
-        // The control run, which has no faults or delays, was compared only with the run's verdict.
+        // The plan was rerun without faults or delays, but that rerun was compared only with the verdict. It says
+        // nothing about the run's other failures.
         let is_verdict = failure.fingerprint == done.result.verdict.fingerprint;
         let needs_no_delay = is_verdict && done.blame.as_ref().is_some_and(|blame| blame.reproduces_without_faults());
         Self {
@@ -219,8 +226,8 @@ impl FailingCase {
         }
     }
 
-    /// Creates the entry for a failure that only the baseline runs found. If a simulated run showed it, saves that
-    /// run's plan in `out`.
+    /// Creates the entry for a failure that only a baseline run (without injected delays, or outside the simulation)
+    /// found. If that run was simulated, saves that run's plan in `out`.
     fn from_baseline(finding: &Finding, out: &Path) -> Self {
         let commands = finding.run.as_deref().and_then(|(plan, result)| {
             let files = save::save_failure(

@@ -94,8 +94,8 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
     }
 }
 
-/// Returns the long form of the totals, for the terminal and the GitHub job summary. For a standalone test, one
-/// sentence and its failing cases replace the scenario table, unless `--verbose` is given.
+/// Returns the long form of the totals, for the terminal and the GitHub job summary. For a user's test suite that runs
+/// by itself, one sentence and its failing cases replace the scenario table, unless `--verbose` is given.
 fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let mut text = String::new();
     if summary.test.is_none() || jobs.args.verbose {
@@ -113,16 +113,16 @@ fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
         .assessment
         .inconclusive_reasons
         .iter()
-        .filter(|doubt| matches!(doubt, InconclusiveReason::NeverHeld(_)));
-    text.extend(never_held.map(|doubt| format!("{}\n", doubt.line())));
-    if summary.results.has_failed_setup && jobs.total() > 1 {
+        .filter(|reason| matches!(reason, InconclusiveReason::NeverHeld(_)));
+    text.extend(never_held.map(|reason| format!("{}\n", reason.line())));
+    if summary.results.setup_failed && jobs.total() > 1 {
         text += &format!("{SETUP_FAILED}\n");
     }
     text
 }
 
-/// Returns the remarks from a standalone test's baseline runs, such as how many cases ran and were skipped. A system
-/// under faults has none.
+/// Returns the remarks from the runs that `test` does before its seeds (the baseline), such as how many test cases ran
+/// and were skipped. A system under faults has none.
 fn baseline_notes<'a>(jobs: &Jobs<'a>) -> &'a [String] {
     match jobs.kind {
         RunKind::StandaloneTest(experiments) => &experiments.baseline().notes,
@@ -147,8 +147,8 @@ fn tolerated_failure_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
     lines + &known::summary_lines(&summary.known_entries, &known_counts, totals.count(Class::Pass), totals.failed())
 }
 
-/// Returns the number of runs that hit each known failure, by fingerprint. A failure that only a standalone test's
-/// baseline runs hit counts as one run.
+/// Returns the number of runs that hit each known failure, by fingerprint. A failure that `test` hit only in its
+/// baseline runs, before the seeds, counts as one run.
 fn known_failure_counts(jobs: &Jobs<'_>, summary: &Summary) -> BTreeMap<String, u64> {
     let mut counts = summary.results.tally.totals.known.clone();
     if let RunKind::StandaloneTest(experiments) = jobs.kind {
@@ -177,8 +177,8 @@ fn print_failures(mut failures: Vec<&FailedRun>, has_system_file: bool) {
     }
 }
 
-/// Prints one failure that `count` runs had, followed by its commands. `in_full` adds the report and the explanation,
-/// and `has_system_file` the advice on accepting it as a known failure.
+/// Prints one failure that `count` runs had, followed by the commands that replay and shrink it. `in_full` adds the
+/// report and the explanation. `has_system_file` adds advice on accepting it as a known failure.
 fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_file: bool) {
     let FailedRun { plan, done, .. } = failure;
     let result = &done.result;
@@ -186,8 +186,8 @@ fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_fi
     let report = if in_full {
         any_failure::short_report(plan, result, &done.stderr) + &any_failure::involved_operations(done)
     } else if class.is_violation() {
-        let what = any_failure::outcome_label(class, &result.verdict.check);
-        format!("{what}: {}\n", text::inline(&result.verdict.fingerprint))
+        let outcome = any_failure::outcome_label(class, &result.verdict.check);
+        format!("{outcome}: {}\n", text::inline(&result.verdict.fingerprint))
     } else {
         format!(
             "{}: seed {}\n{}",
@@ -233,8 +233,9 @@ struct CiCases {
     junit_only: Vec<Case>,
 }
 
-/// Converts the runs, and the reasons why they are inconclusive, to CI test cases. If a standalone test's runner
-/// reported its own cases, those replace the runs, except for runs that failed for a reason other than the test.
+/// Converts the runs, and the reasons why they are inconclusive, to CI test cases. If the runner of a user's test suite
+/// reported individual cases, those are reported instead of the runs. A run that failed for a reason other than the
+/// test is still reported.
 fn ci_cases(jobs: &Jobs<'_>, summary: &Summary) -> CiCases {
     let Summary { results, failing_cases, .. } = summary;
     let mut runs = results.ci_cases.clone();
@@ -283,7 +284,7 @@ fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
         "known": known.into_iter().map(failed_run_as_json).collect::<Vec<_>>(),
         "unarmed": results.unarmed.values().collect::<Vec<_>>(),
         "known_not_met": known::unused_entries(&summary.known_entries, &known_failure_counts(jobs, summary)),
-        "setup_failed": results.has_failed_setup,
+        "setup_failed": results.setup_failed,
         "evidence": output::json::evidence(&totals.evidence),
         "facts": totals.facts,
         "obligations": summary.obligations,
@@ -298,11 +299,12 @@ fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
     })
 }
 
-/// Returns the `--json` object for a failed run: the fields of any run, plus its control run and the paths of its saved
-/// files. If saving failed, `not-kept` holds the text of the plan.
+/// Returns the `--json` object for a failed run: the fields of any run, plus the result of the same plan without
+/// faults, and the paths of its saved files. If saving failed, `not-kept` holds the text of the plan.
 fn failed_run_as_json(FailedRun { plan, done, files }: &FailedRun) -> serde_json::Value {
     let files = files.as_ref().ok();
-    // For compatibility, the field `outcome` carries the evidence as sentences among the failpoint counts.
+    // For compatibility, the field `outcome` lists what the run did and checked as sentences among the failpoint
+    // counts.
     let mut outcome = Outcome::from(RunResult { evidence: Evidence::default(), ..done.result.clone() });
     outcome.stats.coverage.points_reached.extend(released::legacy_counts(plan.system, &done.result.evidence, |_| true));
 

@@ -32,15 +32,16 @@ pub(in crate::cli) struct Summary {
     pub(super) assessment: Assessment,
     /// The things that the system file declares and some run must exercise, each with whether one did.
     pub(super) obligations: Vec<Obligation>,
-    /// The crash points and other targets at which the runs aimed faults, and which of them were hit.
+    /// The file operations and other targets at which the runs aimed faults, and which of them were hit.
     pub(super) explored: Vec<Explored>,
     /// The sentences that say what the runs checked.
     pub(super) checked_lines: Vec<String>,
     /// The known failures to tolerate, from the system file or from `--known`.
     pub(super) known_entries: Vec<known::KnownEntry>,
-    /// Whether a standalone test passes, is flaky or always fails. `None` for a system, or if that is undecided.
+    /// Whether a user's test suite passes, is flaky or always fails. `None` if the command tests a system under faults,
+    /// or if that is undecided.
     pub(super) test: Option<TestConclusion>,
-    /// The failures of a standalone test. Empty for a system.
+    /// The failures of a user's test suite. Empty if the command tests a system under faults.
     pub(super) failing_cases: FailingCases,
     /// The command's exit status, which also accounts for unsaved failures, interruptions and a test's baseline runs.
     pub(super) status: u8,
@@ -60,7 +61,7 @@ pub(super) struct Results {
     /// The worst outcome of each case of a user's test suite.
     pub test_cases: WorstOutcomes,
     /// Whether the setup failed in the first run, so that the other seeds were not tried.
-    pub has_failed_setup: bool,
+    pub setup_failed: bool,
 }
 
 /// A run that ended in a violation or without a verdict, with its plan and its saved files.
@@ -73,7 +74,8 @@ pub(super) struct FailedRun {
 
 impl Summary {
     /// Derives the summary and the exit status from the results. `setup` is any of the plans, and `out` is the
-    /// directory for failures. For a standalone test, this may do further runs to diagnose its failures.
+    /// directory for failures. For a user's test suite that runs by itself, this may do further runs to diagnose its
+    /// failures.
     pub(super) fn new(setup: &AnyPlan, results: Results, kind: RunKind<'_>, out: &Path) -> Self {
         let system = setup.system;
         let totals = &results.tally.totals;
@@ -114,8 +116,8 @@ impl FailedRun {
     }
 }
 
-/// Decides whether a standalone test passes, is flaky or always fails, and lists its failing cases. There is no
-/// conclusion if no seed had a new failure, but not all of them passed either.
+/// Decides whether a user's test suite passes, is flaky or always fails, and lists its failing cases. The conclusion is
+/// `None` if the seeds neither found a new failure nor all passed, for example because one had no verdict.
 fn conclude_test(
     results: &Results,
     experiments: &dyn Experiments,

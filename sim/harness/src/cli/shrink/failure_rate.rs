@@ -1,7 +1,7 @@
 //! Chooses between two shrunk plans with equally many steps, by how many seeds reproduce the failure.
 //!
-//! Shorter times and default knobs make a plan easier to read, but they can narrow the bug's timing window. `confirm`
-//! would then need more seeds.
+//! Shorter times and default settings make a plan easier to read, but they can narrow the bug's timing window.
+//! `confirm` would then need more seeds.
 
 use std::{
     ops::{ControlFlow, Range},
@@ -15,12 +15,12 @@ use crate::{any::AnyPlan, cli::worker::Job, result::RunResult};
 /// The number of extra seeds with which each of two shrunk plans runs, to compare their failure rates.
 const SAMPLE_SEEDS: usize = 10;
 
-/// If the more readable plan fails with this many of the extra seeds, shrinking keeps it without running the other
-/// plan.
+/// Shrinking compares its final plan with an earlier one that has as many steps, but less simple times and settings. If
+/// the final plan fails with this many of the extra seeds, it is kept without running the earlier one.
 const FAILURES_ENOUGH: usize = SAMPLE_SEEDS / 2;
 
-/// The less readable plan replaces the more readable one only if it fails with at least this many more seeds. A smaller
-/// lead is often luck.
+/// Shrinking goes back from its final plan to an earlier, less simplified one only if that fails with at least this
+/// many more seeds. A smaller lead is often luck.
 const LEAD_MIN: usize = 2;
 
 impl Shrinker {
@@ -46,8 +46,8 @@ impl Shrinker {
 
     /// Counts the seeds with which a plan reproduces the failure `wanted`.
     ///
-    /// The exact count matters only within `relevant`, so no more seeds start once it has reached the end of that
-    /// range, or cannot reach its start. Returns `None` if time runs out before that.
+    /// The caller needs the exact count only if it lies within `relevant`. So no more seeds start once the count has
+    /// reached the end of that range, or can no longer reach its start. Returns `None` if time runs out first.
     fn count_failures(
         &self,
         plan: &AnyPlan,

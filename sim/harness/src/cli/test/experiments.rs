@@ -16,7 +16,7 @@ use crate::{any::AnyPlan, failure::ReportedFailure, plan::Nanos, result::RunResu
 /// stall is reported as a timing assumption.
 pub const RACE_DELAY_MAX: Nanos = Nanos::millis(1);
 
-/// The extra runs that diagnose the failures of a standalone test suite.
+/// The extra runs that diagnose the failures of a user's test suite, for `reenact test`.
 pub trait Experiments: Sync {
     /// Returns the result of comparing the simulation with a run outside it, which was done before the seeds.
     fn baseline(&self) -> &Baseline;
@@ -25,8 +25,8 @@ pub trait Experiments: Sync {
     /// failing run.
     fn diagnose_constant_failure(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always>;
 
-    /// Searches for the shortest thread stall that causes each of these failures, and returns the ones found by
-    /// fingerprint. `runs` are the failing runs of the seeds.
+    /// Searches for the shortest thread stall that causes each of these failures. Returns the stall's length by
+    /// fingerprint, for those failures where it found one. `runs` are the failing runs of the seeds.
     fn smallest_delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos>;
 }
 
@@ -36,7 +36,8 @@ pub trait Experiments: Sync {
 pub struct Baseline {
     /// The failures that the comparison found, and that the seeds may not report.
     pub findings: Vec<Finding>,
-    /// The fingerprints of the failures that occurred in every baseline run, including the one outside the simulation.
+    /// The fingerprints of the failures that occurred in every run of the comparison, including the one outside the
+    /// simulation.
     pub always_failing: BTreeSet<String>,
     /// The fingerprints of the failures that the comparison found, but that the user listed as known.
     pub known: Vec<String>,
@@ -86,7 +87,7 @@ pub enum Cause {
 }
 
 impl Baseline {
-    /// Whether a test case failed in some of the simulated baseline runs, and passed in others.
+    /// Whether a test case failed in some of the simulated runs that precede the seeds, and passed in others.
     pub(crate) fn has_race(&self) -> bool {
         self.findings.iter().any(|finding| finding.cause == Cause::Race)
     }

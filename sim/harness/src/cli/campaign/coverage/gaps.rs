@@ -1,4 +1,4 @@
-//! Finds the steps, knobs, faults and other features that no run of a campaign reached.
+//! Finds the steps, knobs (plan settings), faults and other features that no run of a campaign reached.
 //!
 //! If a kind of step, a knob or a fault never takes effect in a large campaign, the plan generator is broken, and the
 //! campaign does not pass. A system can exempt the features that its generator omits on purpose, by giving a reason.
@@ -11,13 +11,15 @@ use crate::{
     run::{LeftOut, Target},
 };
 
-/// The number of runs from which an unreached step, knob or fault keeps a campaign from passing.
+/// A campaign with at least this many runs does not pass if none of them reached some kind of step, plan setting (knob)
+/// or fault.
 ///
 /// A smaller campaign may miss one by chance. A kind of step appears in half of the plans, and may take effect in only
 /// a tenth of those. With 200 runs, one campaign in 30,000 misses such a step.
 pub const RUNS_MIN: u64 = 200;
 
-/// A step kind, fault, knob, failpoint, checker or operation that no run of a campaign reached.
+/// A gap in a campaign's coverage: a step kind, fault, plan setting (knob), failpoint, checker or client operation that
+/// no run reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Gap {
     /// The category of the unreached feature, such as step or knob.
@@ -44,8 +46,8 @@ pub fn left_out_by_file(setup: &AnyPlan) -> Vec<(String, String)> {
     left_out.iter().map(|omitted| (omitted.target.as_str().to_owned(), omitted.name.to_owned())).collect()
 }
 
-/// Returns the features that no run of a campaign reached, for commands that have only its corpus. `left_out` is the
-/// list from [`left_out_by_file`] that the corpus stored.
+/// Returns the features that no run of a campaign reached, for commands that have only its corpus. `left_out` lists the
+/// features that the system file's plans omit on purpose, as [`left_out_by_file`] stored them.
 pub fn find_without_system_file(system: &AnySystem, left_out: &[(String, String)], totals: &Totals) -> Vec<Gap> {
     let mut gaps = find(system, None, totals);
     if system.needs_system_file {

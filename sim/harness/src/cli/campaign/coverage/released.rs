@@ -1,8 +1,8 @@
 //! Deserializes run records and totals in a way that also accepts the corpora of releases up to 0.5.0.
 //!
-//! Those releases stored evidence rows among the failpoint counters in `points_reached`, so this moves them to
-//! `evidence`. The calls below are not recursive: `#[serde(remote = "Self")]` turns the derived code into inherent
-//! functions, which take precedence over the trait methods.
+//! Those releases stored the counts of what a run checked among the failpoint counters in `points_reached`, so this
+//! module moves them to `evidence`. The calls below are not recursive: `#[serde(remote = "Self")]` turns the derived
+//! code into inherent functions, which take precedence over the trait methods.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

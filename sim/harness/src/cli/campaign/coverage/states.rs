@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// The abstract states that the system under test was in during a campaign, identified by the hashes that runs report.
-/// They show whether more seeds are still likely to find new behaviour.
+/// The abstract states that the system under test was in during a campaign. Each is a hash of a coarse summary of the
+/// system, which runs report. They show whether more seeds are still likely to find new behaviour.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Text", into = "Text")]
 pub struct States {
@@ -24,7 +24,7 @@ impl States {
         }
     }
 
-    /// Adds the states that other seeds reached.
+    /// Adds the states that the seeds of another shard or corpus reached.
     pub fn merge(&mut self, other: &States) {
         for (state, only_seed) in &other.reached_by {
             self.insert(*state, *only_seed);

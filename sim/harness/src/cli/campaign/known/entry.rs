@@ -89,8 +89,8 @@ impl KnownEntry {
         }
     }
 
-    /// Returns an entry that accepts exactly this fingerprint, in runs that include every ingredient (such as a step
-    /// kind) in `cause`.
+    /// Returns an entry that accepts exactly this fingerprint, but only in runs that include everything in `cause`,
+    /// such as certain kinds of steps.
     pub(crate) fn exact(fingerprint: &str, cause: Vec<String>) -> Self {
         let text = format_entry(fingerprint, &cause);
         let interpretation = Interpretation { pattern: Pattern::Exact(fingerprint.to_owned()), cause };
@@ -111,8 +111,9 @@ impl KnownEntry {
         self.with_rules(Rules::Old, OLD_RULES_PREFIX)
     }
 
-    /// Extends the entry to everything that it matched in release 0.5.0, for a test whose cases are reported with full
-    /// names. That release saw only their short names, so only those can match by prefix.
+    /// Extends the entry to everything that it matched in release 0.5.0, for a test whose case names include their
+    /// package, module or suite. That release saw only the names without these parts, so only such short names can
+    /// match by prefix.
     #[doc(hidden)]
     #[must_use]
     pub fn with_old_rules_for_short_names(self) -> Self {
@@ -168,15 +169,15 @@ impl KnownEntry {
     /// entry that would match it properly.
     pub(super) fn exact_entry_if_loose(&self, fingerprint: &str) -> Option<String> {
         let (interpretation, _) = self.matching_interpretations(fingerprint).next()?;
-        let is_loose = self.matching_interpretations(fingerprint).all(|(_, how)| how == Match::Loose);
+        let is_loose = self.matching_interpretations(fingerprint).all(|(_, closeness)| closeness == Match::Loose);
         is_loose.then(|| format_entry(fingerprint, &interpretation.cause))
     }
 
     /// Returns each way of reading the entry in which its pattern matches a fingerprint, and how closely it matches.
     fn matching_interpretations(&self, fingerprint: &str) -> impl Iterator<Item = (&Interpretation, Match)> {
         self.interpretations().iter().filter_map(move |interpretation| {
-            let how = interpretation.pattern.match_fingerprint(fingerprint, self.rules)?;
-            Some((interpretation, how))
+            let closeness = interpretation.pattern.match_fingerprint(fingerprint, self.rules)?;
+            Some((interpretation, closeness))
         })
     }
 
@@ -190,7 +191,8 @@ impl KnownEntry {
 }
 
 /// Returns all ways to split the text of an entry into a pattern and a cause: one without a cause, and one for each
-/// `when` in the text. Splits with a blank pattern are dropped, so that such a pattern matches nothing.
+/// `when` in the text. `to_pattern` converts the part before `when`. Splits in which that part is blank are dropped, so
+/// that a blank pattern matches nothing.
 fn interpret(text: &str, to_pattern: impl Fn(&str) -> Pattern) -> Vec<Interpretation> {
     let mut splits = vec![(text, Vec::new())];
     for (offset, _) in text.match_indices(CAUSE_SEPARATOR) {
@@ -207,6 +209,7 @@ fn interpret(text: &str, to_pattern: impl Fn(&str) -> Pattern) -> Vec<Interpreta
 fn has_ingredient(ingredients: &[String], wanted: &str) -> bool {
     let wanted = inline(wanted);
     ingredients.iter().any(|ingredient| {
+        // A step kind is a single word. Other ingredients can contain " of " too, but have no step kind.
         let step_kind = ingredient.split_once(" of ").map(|(kind, _)| kind).filter(|kind| !kind.contains(' '));
         inline(ingredient) == wanted || step_kind.is_some_and(|kind| inline(kind) == wanted)
     })

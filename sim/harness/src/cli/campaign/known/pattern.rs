@@ -15,7 +15,8 @@ const PARAMETERS_START: &str = "[";
 /// describes how the test command as a whole failed.
 const WHOLE_TEST_PREFIXES: [&str; 3] = ["exit: ", "signal: ", "timeout: "];
 
-/// Release 0.5.0 put this word in place of the case name in the fingerprint of every hanging test.
+/// Release 0.5.0 put this word in place of the case name in the fingerprint of every hanging test. `known` entries
+/// written for that release may still use it.
 const OLD_HANG_SITE: &str = "timeout";
 
 /// The part of a `known` entry that is compared with a failure's fingerprint.
@@ -24,7 +25,8 @@ pub enum Pattern {
     /// Matches any part of a fingerprint. `*` stands for any text.
     Substring(String),
     /// Has the form `test-passes/RULE/CASE`, and matches the whole name of a test case. It also matches the cases
-    /// nested in that name: its parameters and subtests, or the cases in a file or class. `*` stands for any text.
+    /// nested under that name: the parameters and subtests of a test, or the tests in a file or class. `*` stands for
+    /// any text.
     TestCase(String),
     /// Matches only this fingerprint.
     Exact(String),
@@ -88,7 +90,8 @@ impl Pattern {
             return Some(if is_intended { Match::Proper } else { Match::Loose });
         }
 
-        // That release also accepted a prefix of a name, but only names that it could report are eligible.
+        // Release 0.5.0 also accepted a prefix of a name. That applies to the old names, and to the current name only
+        // if that release reported the same one.
         let name_is_unchanged =
             rules == Rules::Old || (old_forms.is_empty() && fingerprint.starts_with(&rule_prefix("fails")));
         let is_prefix =
@@ -107,8 +110,8 @@ fn rule_prefix(rule: &str) -> String {
     format!("{}/{rule}/", cases::TEST_CHECKER)
 }
 
-/// Whether a pattern or fingerprint has the form `test-passes/RULE/CASE`. It does not if it ends in a separator such as
-/// `_`, which marks a deliberate prefix, or if it describes a failure outside of any test case.
+/// Whether a pattern or fingerprint has the form `test-passes/RULE/CASE`. Returns false for a text that ends in a
+/// separator such as `_`, which marks a deliberate prefix, and for a failure outside of any test case.
 pub fn names_test_case(text: &str) -> bool {
     let site = text.strip_prefix(cases::TEST_CHECKER).and_then(|rest| rest.splitn(3, '/').nth(2)).unwrap_or_default();
     !site.is_empty() && !site.ends_with(['_', '-', '/', ':', '.', '[', ' ']) && !is_whole_test_failure(site)
@@ -131,10 +134,11 @@ fn matches_whole_name(pattern: &str, fingerprint: &str) -> bool {
     separator_offsets.chain([fingerprint.len()]).any(|end| wildcard::matches(pattern, &fingerprint[..end]))
 }
 
-/// Returns the other fingerprints that release 0.5.0 may have reported for the same failing or hanging test case.
+/// Returns the other fingerprints that release 0.5.0 may have reported for the same failing or hanging test case, so
+/// that `known` entries written for that release still match.
 fn old_fingerprints(fingerprint: &str) -> Vec<String> {
     let prefix = rule_prefix("fails");
-    // That release did not know which case hung.
+    // Release 0.5.0 did not know which case hung.
     if is_hang(fingerprint) {
         return vec![format!("{prefix}{OLD_HANG_SITE}")];
     }

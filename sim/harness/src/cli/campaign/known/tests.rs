@@ -2,10 +2,12 @@
 
 use super::*;
 
+/// Returns the fingerprint of a run in which the test case `name` failed.
 fn case_fingerprint(name: &str) -> String {
     format!("test-passes/fails/{name}")
 }
 
+/// Whether a `known` entry tolerates a failure of the test case `name`.
 fn accepts_case(entry: KnownEntry, name: &str) -> bool {
     is_known(&[entry], Class::Safety, &case_fingerprint(name), &[])
 }
@@ -113,7 +115,7 @@ fn only_an_old_entry_for_a_timeout_accepts_a_case_that_hangs() {
 }
 
 #[test]
-fn old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry_if_loose() {
+fn old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry() {
     for (entry, name) in [("save", "save_all"), ("sav", "save"), ("saves", "saves it"), ("save", "cart.save_all")] {
         assert!(accepts_case(old_entry(entry), name), "{entry} for {name}");
         assert_eq!(old_entry(entry).exact_entry_if_loose(&case_fingerprint(name)), Some(case_fingerprint(name)));

@@ -82,8 +82,8 @@ impl Worker {
         self.stderr_so_far()
     }
 
-    /// Closes the worker's input, waits for it to exit, and returns its exit status and standard error. Unlike a killed
-    /// worker, it can still write out the data that a profiler collected.
+    /// Closes the worker's input, waits for it to exit, and returns its exit status and standard error. Unlike
+    /// [`Worker::kill`], this lets the worker write out the data that a profiler collected.
     pub(super) fn wait(mut self) -> (std::io::Result<ExitStatus>, String) {
         self.stdin = None;
         let status = self.child.wait();
@@ -126,7 +126,7 @@ fn worker_command(pool: &Pool) -> std::io::Result<Command> {
             command.env(name, "");
         }
     } else {
-        command.arg(format!("--tests={}", pool.system.name)).arg(worker::parent_option());
+        command.arg(format!("--tests={}", pool.system.name)).arg(worker::exit_with_parent_option());
     }
     if let Some((name, value)) = pool.extra_env {
         command.env(name, value);
