@@ -1,4 +1,5 @@
-//! The script, which takes a run through its phases: startup, trial, faults, recovery and the final checks.
+//! The script, which takes a run through its phases: startup, the trial (in which each client operation must succeed
+//! once without faults), the faults, recovery and the final checks.
 //!
 //! It knows no specific workload. At each stage, it calls `World::run_stage`, and every workload does its share.
 //!
@@ -19,7 +20,7 @@
 //! | `endless_loops` | reports a server that is stuck in an endless loop |
 //! | `sweep` | tests power losses at earlier crash points, after all other checks have passed |
 //! | `sufficiency` | decides whether a run tested enough to count as a pass |
-//! | `evidence` | determines which obligations a run met, where its events do not show that |
+//! | `evidence` | determines what a run exercised, where its events do not show that |
 //! | `releases` | verifies that the servers of the requested releases really ran |
 //! | `search_coverage` | reports which of the search's targets a run reached |
 //! | `requests` | sends the script's own requests, such as final reads, to a client |
@@ -64,7 +65,7 @@ pub use self::{
 /// The inputs of a run that are not part of its plan.
 #[derive(Clone, Copy)]
 pub struct ScriptInputs<'a> {
-    /// The initial disks that the nodes' `once` commands prepared.
+    /// The initial disks that the nodes' `once` commands prepared before the run.
     pub disks: &'a PreparedDisks,
     /// When to freeze the run so that a debugger can attach, measured from the start of the fault phase.
     pub halt: Option<Nanos>,

@@ -1,7 +1,8 @@
 //! The [`World`], which owns all the state of a run, and the event loop that advances its simulated time.
 //!
 //! The parts (servers, clients, faults, logs and others) keep private state, and never advance time. The world connects
-//! them, and is the only interface through which the script and the workloads reach them.
+//! them, and is the only interface through which the script (which takes a run through its phases) and the workloads
+//! reach them.
 //!
 //! | module | contents |
 //! |---|---|
@@ -69,12 +70,21 @@ const FIRST_RETRY_DELAY: Nanos = Nanos::millis(250);
 /// [`World::retry_for`] doubles its delay until it reaches the timeout divided by this number.
 const RETRY_DELAY_DIVISOR: u64 = 6;
 
+/// The machine index under which an event about the whole system is recorded. Every event must name a machine, so these
+/// name the first one.
+pub const WHOLE_SYSTEM: usize = 0;
+
+/// The `$CLIENT` number of the first client. Commands that belong to no particular client, such as `setup` and `dump`,
+/// run with its environment.
+pub const FIRST_CLIENT: usize = 0;
+
 /// The preemption intervals from which the seed picks one for a system with servers. With the value `n`, one system
 /// call in `n` switches to another thread. 0 disables preemption.
 const SERVER_PREEMPTION_INTERVALS: [u64; 4] = [0, 0, 64, 512];
 
-/// The preemption intervals for a test without servers, in system calls per forced thread switch. They are short,
-/// because a test makes few calls, and its seeds can vary nothing but the order of its threads.
+/// The preemption intervals from which the seed picks one for a test without servers, in system calls per forced thread
+/// switch. 0 disables preemption. They are short, because a test makes few calls, and its seeds can vary nothing but
+/// the order of its threads.
 const TEST_PREEMPTION_INTERVALS: [u64; 4] = [0, 2, 8, 64];
 
 /// The entire state of one run: the simulated cluster, the parts that manage servers, clients, faults and logs, and the
@@ -82,20 +92,29 @@ const TEST_PREEMPTION_INTERVALS: [u64; 4] = [0, 2, 8, 64];
 ///
 /// A `host` parameter is the index of any simulated machine. A `node` is the index of a machine that runs a server.
 pub struct World<'a> {
+    /// The simulated cluster, the event recorder and the scheduled tasks.
     core: Core<'a>,
+    /// Every program that the run started, with its owner, output and exit status.
     programs: Programs,
     logs: Logs,
     faults: Faults,
+    /// The thread delays that the plan injects.
     delays: Delays,
+    /// The crash points that the plan's `sweep` steps chose, at which power losses are tested after the run.
     sweep: Sweep,
+    /// The breakpoints with which plan steps wait for a function to be entered.
     function_entries: FunctionWatcher,
+    /// Reports the system calls that plan steps wait for, and makes them fail on request.
     calls: CallWatcher,
+    /// The combinations of cluster condition and activity that occurred, such as an upgrade during a partition.
     pairs: PairCoverage,
     servers: Servers,
     clients: Clients,
+    /// The queue of plan steps that take time, such as `admin` and `check`, and the running admin commands.
     operator: Operator,
     invariant_queries: InvariantQueries,
     assertions: Assertions,
+    /// Measures each node's recent network traffic, to find the busiest ones.
     traffic: Traffic,
     /// The connection to the user, if this run is a replay for `reenact enter`.
     enter_session: Option<enter::EnterSession>,
@@ -161,11 +180,11 @@ impl<'a> World<'a> {
             }
 
             // The user of `reenact enter` may keep working on the machines after the run has failed.
-            if self.core.recorder.has_violation()
-                && self.enter_session.as_ref().is_none_or(|session| !session.has_run_ended)
-            {
+            let is_entered_after_run = self.enter_session.as_ref().is_some_and(|session| session.has_run_ended);
+            if self.core.recorder.has_violation() && !is_entered_after_run {
                 return Err(Stop::Violated);
             }
+            // A recording run ends when it has used up its budget of system calls.
             if let Some(calls_max) = self.core.observer.as_ref().map(|observer| observer.system_calls_max)
                 && self.core.stamp().step > calls_max
             {
@@ -239,7 +258,7 @@ impl<'a> World<'a> {
     }
 
     /// Calls `attempt` with exponential backoff until it succeeds, or until the system file's `recovery` timeout
-    /// expires. Returns the result of the last attempt.
+    /// expires. Returns the result of the last attempt as the inner `Result`. The outer error stops the run.
     ///
     /// The second argument of `attempt` says whether at least half of the timeout has passed.
     pub fn retry<T, E>(
@@ -250,10 +269,10 @@ impl<'a> World<'a> {
     }
 
     /// Calls `attempt` with exponential backoff until it succeeds, or until `timeout` expires. Returns the result of
-    /// the last attempt.
+    /// the last attempt as the inner `Result`. The outer error stops the run.
     ///
-    /// The second argument of `attempt` says whether at least half of the timeout has passed. This never gives up
-    /// before one such late attempt was made, even if an early attempt used up all the time.
+    /// The second argument of `attempt` says whether at least half of the timeout has passed. At least one such late
+    /// attempt is made before giving up, even if an early attempt used up all the time.
     pub fn retry_for<T, E>(
         &mut self,
         timeout: Nanos,
@@ -275,7 +294,8 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Runs a command on a machine, and returns its standard output. The command is killed after `timeout`.
+    /// Runs a command on a machine, lets simulated time pass until it exits, and returns its standard output. The
+    /// command is killed after `timeout`. The inner error is the command's failure, while the outer one stops the run.
     pub fn run_command(
         &mut self,
         host: usize,
@@ -294,7 +314,8 @@ impl<'a> World<'a> {
         self.take_command_result(id, timeout)
     }
 
-    /// Handles a line that a program sent through an assertion SDK, such as that of Antithesis.
+    /// Handles a line that a program sent through an assertion SDK, such as that of Antithesis. The line may declare an
+    /// assertion, or report that it held or failed.
     fn handle_sdk_line(&mut self, host: usize, line: &str) -> Result<(), Stop> {
         self.assertions.handle_line(&mut self.core, (&self.logs, &mut self.faults), host, line)
     }
@@ -305,10 +326,12 @@ impl<'a> World<'a> {
         for program in self.programs.ids() {
             dispatch::flush_output(self, program)?;
         }
-        self.logs.poll_files(&mut self.core, true)
+        let includes_partial_lines = true;
+        self.logs.poll_files(&mut self.core, includes_partial_lines)
     }
 
-    /// Whether the system is undisturbed: no fault is active, no procedure is running, and every server is serving.
+    /// Whether the system is undisturbed, so that client operations are expected to succeed: no fault is active, no
+    /// multi-step admin procedure is running, and every server is serving.
     fn is_calm(&self) -> bool {
         !self.faults.any_active()
             && !self.operator.is_in_procedure()
@@ -359,8 +382,8 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     Ok(cluster)
 }
 
-/// Lists the user's files that the machines see in `/here`. Fails if the system file's directory is missing, or has too
-/// many entries.
+/// Lists the entries of the system file's directory that the machines see in `/here`. Fails if that directory is
+/// missing, or has too many entries.
 fn project_entries(system: &SystemFile) -> Result<Vec<PathBuf>, Stop> {
     let directory = Path::new(&system.directory);
     // A test without servers that runs in the user's shell environment receives its whole project instead.

@@ -33,7 +33,8 @@ pub fn current_totals(world: &mut World<'_>) -> Vec<(&'static str, u64)> {
     totals
 }
 
-/// Adds to the run's result how much each cost has grown since `baseline`, an earlier result of [`current_totals`].
+/// Adds to the run's result how much each cost, such as the number of disk syncs, has grown since `baseline`. That is
+/// an earlier result of [`current_totals`].
 pub fn record_since(world: &mut World<'_>, baseline: Vec<(&'static str, u64)>) {
     for ((name, total), (_, earlier_total)) in current_totals(world).into_iter().zip(baseline) {
         world.recorder().add_cost(name, total.saturating_sub(earlier_total));

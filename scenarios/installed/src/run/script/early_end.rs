@@ -11,7 +11,8 @@ use crate::{
     spec::{kernel, knobs},
 };
 
-/// The time between two checks of whether the plan has anything left to do.
+/// The time between two checks of whether the plan has anything left to do. If it has not, the fault phase can end
+/// early.
 const POLL_INTERVAL: Nanos = Nanos::millis(500);
 
 /// Returns the offset at which the last 1% of a fault phase with this `duration` begins, in whole milliseconds. Steps
@@ -22,15 +23,16 @@ pub fn closing_steps_start(duration: Nanos) -> Nanos {
 }
 
 /// Whether all of the run's operations come from plan steps, such as `apply`, rather than from clients. The fault phase
-/// then lasts until those steps are done.
+/// then lasts until those steps are done, even past the system file's `time`.
 pub fn has_only_planned_operations(world: &World<'_>) -> bool {
     !world.has_clients() && world.plan().steps.iter().any(|step| !step.action.operations().is_empty())
 }
 
-/// Whether the plan's steps may continue past the system file's `time`, although the clients exit by themselves then.
+/// Whether the plan's steps may continue past the system file's `time`, although the clients exit by themselves at that
+/// time.
 ///
-/// This applies to plans that compare states. A comparison pauses the clients anyway, so it tests just as much without
-/// them.
+/// This applies to plans that compare the output of `survives` invariants across a fault. Such a comparison pauses the
+/// clients anyway, so it tests just as much after they have exited.
 pub fn steps_outlast_clients(world: &World<'_>) -> bool {
     let plan = world.plan();
     plan.knobs.get(knobs::OVERTIME) > Nanos::ZERO
@@ -63,7 +65,7 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
         return world.deadline_after(POLL_INTERVAL);
     }
 
-    // The `rest` knob never extends a run into its overtime.
+    // The `rest` knob never extends a run past the system file's `time`.
     let regular_closing_ns = began_ns + closing_steps_start(regular_duration).0;
     let new_closing_ns = (now_ns + rest.0).min(regular_closing_ns.max(now_ns));
     let skipped_ns = closing_ns.saturating_sub(new_closing_ns);
@@ -72,6 +74,7 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
         world.end_fault_phase_early();
     } else if skipped_ns > 0 {
         if new_closing_ns < regular_closing_ns {
+            // The summary tells the user that this run may have missed late failures.
             world.excuse(ExcuseReason::EarlyEnd, &world.machines().members());
         }
         world.move_tasks_earlier(skipped_ns, |at_ns, task| is_closing_task(task, at_ns, closing_ns));
@@ -79,15 +82,15 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     world.deadline_after(POLL_INTERVAL)
 }
 
-/// Whether the plan has nothing left to do before `closing_ns`, the start of the last 1% of the fault phase. The
-/// operator must be idle, no server may be stopping, and no step may be waiting for an event.
+/// Whether the plan has nothing left to do before `closing_ns`, the start of the last 1% of the fault phase. No admin
+/// command or queued step may be in progress, no server may be stopping, and no step may be waiting for an event.
 fn is_only_closing_left(world: &World<'_>, now_ns: u64, closing_ns: u64) -> bool {
     let core = world.core();
     let has_state_invariants = !core.system.operator.states.is_empty();
     let is_skippable = |task: Task| match task {
         Task::QueryInvariant(_) | Task::Halt => true,
-        // Saved plans with clients waited for the timeout of each clean stop, even though the server had already
-        // exited. They must keep that timing.
+        // Plans without `survives` invariants were saved with a wait for the timeout of each clean stop, even if the
+        // server had already exited. They must keep that timing.
         Task::StopTimeout(..) => has_state_invariants,
         _ => false,
     };
@@ -97,8 +100,9 @@ fn is_only_closing_left(world: &World<'_>, now_ns: u64, closing_ns: u64) -> bool
         && core.tasks().all(|(at_ns, task)| is_closing_task(task, at_ns, closing_ns) || is_skippable(task))
 }
 
-/// Whether a task that is due at `at_ns` moves along with the end of the fault phase: it is a plan step or the end
-/// itself, and is not due before `closing_ns`.
+/// Whether a task that is due at `at_ns` moves earlier if the fault phase is shortened. That holds for the plan steps
+/// and for the end of the phase itself, if they are due at or after `closing_ns`, where the last 1% of the phase
+/// begins.
 fn is_closing_task(task: Task, at_ns: u64, closing_ns: u64) -> bool {
     matches!(task, Task::Step(_) | Task::Heal) && at_ns >= closing_ns
 }

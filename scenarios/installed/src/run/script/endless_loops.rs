@@ -15,9 +15,10 @@ use crate::{
 pub const ENDLESS_AFTER: Nanos = Nanos::secs(10);
 
 /// Converts the `failure` that aborted a run into a liveness violation, if its cause is an endless loop in a server.
+/// Returns `Ok` if it recorded that violation.
 ///
-/// It returns `failure` unchanged if the loop may not be a bug, because it occurred during the first startup or an
-/// active fault. It does the same if the run already has a violation.
+/// It returns `failure` unchanged as the error if the loop may not be a bug, because it occurred during the first
+/// startup or an active fault. It does the same if the run already has a violation.
 pub fn report(world: &mut World<'_>, failure: Failure) -> Result<(), Failure> {
     let Some(busy_loop) = world.cluster().endless_loop().cloned() else { return Err(failure) };
     let Some(program) = busy_loop.program else { return Err(failure) };

@@ -1,6 +1,6 @@
 //! Determines at the end of a run which obligations it met, where its events do not show that.
 //!
-//! An obligation is something in the system file, such as an admin table, that at least one run must exercise. The
+//! An obligation is something in the system file, such as an admin command, that at least one run must exercise. The
 //! evidence here comes from the disks, from the programs that ran, and from the counters of the parts.
 
 use harness::evidence::Row;
@@ -17,8 +17,9 @@ use crate::{
 
 pub use super::releases::Releases;
 
-/// Returns the summary rows that say which obligations this run met, together with the workloads' own rows. Call this
-/// at the end of a run. `is_complete` says whether the run got through all phases.
+/// Returns the summary rows, each with a count, that say which parts of the system file this run exercised (its
+/// obligations). The workloads' own rows are included. Call this at the end of a run. `is_complete` says whether the
+/// run got through all phases.
 pub fn rows(world: &mut World<'_>, releases: &Releases, is_complete: bool) -> Vec<(Row, u64)> {
     // If the setup failed, its error says enough, and a list of unmet obligations would add nothing.
     let has_reached_faults = world.phase() >= Phase::Work;
@@ -33,15 +34,17 @@ pub fn rows(world: &mut World<'_>, releases: &Releases, is_complete: bool) -> Ve
     rows
 }
 
-/// Records which admin tables, log files, releases, fault kinds and `damage` patterns the run exercised.
+/// Records which admin commands and procedures, log files, releases, fault kinds and `damage` patterns the run
+/// exercised.
 ///
-/// `is_complete` says whether the run got through all phases. Only such a run can show that an obligation is impossible
-/// to meet.
+/// `is_complete` says whether the run got through all phases. Only such a run can show that one of these things can
+/// never be exercised.
 fn record_from_final_state(world: &mut World<'_>, releases: &Releases, is_complete: bool) {
     let system = world.system();
     for (table_index, table) in system.operator.admins.iter().enumerate() {
         let last_step = table.steps.len() as u64;
-        if world.operator().has_succeeded(table_index, last_step, None) {
+        let any_node = None;
+        if world.operator().has_succeeded(table_index, last_step, any_node) {
             world.obligations().meet(ObligationKind::Admin.named(&table.name));
         }
     }
@@ -57,7 +60,8 @@ fn record_from_final_state(world: &mut World<'_>, releases: &Releases, is_comple
     }
 }
 
-/// Records, for each client function of the named workload, whether it kept working after the initial trial.
+/// Records, for each client function of the named workload, whether it kept working after the fault-free first phase of
+/// the run. Some run must show that before a pass counts. `is_complete` says whether the run got through all phases.
 pub fn record_client_functions(world: &mut World<'_>, workload: &str, is_complete: bool) {
     let results: Vec<_> = world.clients().successes().evidence().collect();
     for (function, evidence) in results {
@@ -68,8 +72,9 @@ pub fn record_client_functions(world: &mut World<'_>, workload: &str, is_complet
     }
 }
 
-/// Records whether the user's own checks were still active after the first fault. This is required only if a fault
-/// occurred, and no workload records a history. If they were not active, the summary shows `reason_if_unmet`.
+/// Records whether the user's own checks were still active after the first fault, which some run must show before a
+/// pass counts. Does nothing if no fault occurred, or if a workload records a history for the checkers. If the checks
+/// were not active, the summary shows `reason_if_unmet`.
 pub fn record_test_under_faults(world: &mut World<'_>, reason_if_unmet: UnmetReason) {
     if world.faults().any_injected() && !world.statuses().any(|status| status.has_history) {
         let evidence = if world.faults().test_worked_after_fault() { Met } else { Against(reason_if_unmet.into()) };
@@ -78,8 +83,8 @@ pub fn record_test_under_faults(world: &mut World<'_>, reason_if_unmet: UnmetRea
     }
 }
 
-/// Records why each kind of fault that does not apply to this system could not be injected: a key is missing from the
-/// system file, or there are too few machines.
+/// Records, for the summary, why each kind of fault that does not apply to this system could not be injected: the
+/// system file lacks a setting such as `upgrade`, or there are too few machines.
 fn record_inapplicable_faults(world: &mut World<'_>) {
     let system = world.system();
     let applicable = faults::applicable_faults(system);

@@ -29,8 +29,8 @@ use crate::{
     },
 };
 
-/// The time by which the fault phase may exceed the system file's `time`, if all operations come from plan steps. It
-/// lets the run apply all of them.
+/// The time by which the fault phase may exceed the system file's `time`, if all operations come from plan steps rather
+/// than from clients. It lets the run apply all of them.
 const PLANNED_OPERATIONS_OVERTIME: Nanos = Nanos::secs(3600);
 
 /// Begins the fault phase: decides its maximum duration, schedules the plan's steps, and sets the clients to work. If
@@ -47,7 +47,7 @@ pub fn begin(world: &mut World<'_>, halt_at: Option<Nanos>) -> Result<(), Stop> 
 }
 
 /// Runs the simulation until the fault phase is over and all admin commands have exited. Meanwhile, it executes the
-/// steps in the operator's queue one at a time.
+/// queued steps that take time, such as `admin` and `check`, one after another.
 pub fn run_to_end(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Stop> {
     while world.phase() == Phase::Work {
         match world.operator_mut().pop_queued() {
@@ -68,7 +68,8 @@ fn wait_for_admin_commands(world: &mut World<'_>) -> Result<(), Stop> {
     world.run_until(u64::MAX, &|world| !world.operator().has_running_commands())
 }
 
-/// Executes a plan step from the operator's queue: `admin`, `check`, `work`, `idle`, or a step that a workload owns.
+/// Executes a plan step that the event loop queued because it takes time: `admin`, `check`, `work`, `idle`, or a step
+/// that a workload owns.
 fn execute_queued_step(world: &mut World<'_>, disks: &PreparedDisks, position: usize) -> Result<(), Stop> {
     for workload in world.workloads() {
         if workload.execute_step(world, position)? {
@@ -86,8 +87,9 @@ fn execute_queued_step(world: &mut World<'_>, disks: &PreparedDisks, position: u
     waiting_steps::execute(world, position, &callbacks)
 }
 
-/// Executes the `admin` step at `position`, which runs the admin table `table_name`. A single command starts in the
-/// background, while a procedure runs to its end before this returns.
+/// Executes the `admin` step at `position`, which runs the system file's `[admin.NAME]` table called `table_name`. A
+/// single command starts in the background, while a procedure (a table with a list of steps) runs to its end before
+/// this returns.
 ///
 /// The target is `step_target` if the step names one, or else the table's own `node`, or else the first data node.
 fn execute_admin_step(
@@ -111,6 +113,7 @@ fn execute_admin_step(
         None => Ok(default_target(world)),
     };
     let resolved_node = resolved_node.and_then(|node| check_preconditions(world.core(), table, node).map(|()| node));
+    // The fault phase may have ended during the waits above.
     if world.phase() != Phase::Work {
         return Ok(());
     }
@@ -131,14 +134,14 @@ fn execute_admin_step(
     }
 }
 
-/// The node that an admin table works on if neither it nor the plan step names one: the first member that stores data,
-/// or else the first member.
+/// The node that an admin command or procedure works on if neither its `[admin.NAME]` table nor the plan step names
+/// one: the first member that stores data, or else the first member.
 fn default_target(world: &World<'_>) -> usize {
     let machines = world.machines();
     machines.data_nodes().into_iter().chain(machines.members()).next().unwrap_or(0)
 }
 
-/// Starts the single command of an admin table, and leaves it to the operator to collect the result.
+/// Starts the single command of an `[admin.NAME]` table, without waiting for it. The event loop collects its result.
 fn start_background_command(
     world: &mut World<'_>,
     table: &Admin,
@@ -158,8 +161,8 @@ fn start_background_command(
     Ok(())
 }
 
-/// Checks that an admin table can run on `node`: the node must be a member or a spare, and the system must have as many
-/// members as the table requires.
+/// Checks that the command or procedure of an `[admin.NAME]` table can run on `node`. The node must be a member or a
+/// spare, and the system must have as many members as the table requires. The error says why the step is skipped.
 fn check_preconditions(core: &Core<'_>, table: &Admin, node: usize) -> Result<(), NoEffect> {
     if core.machines.is_absent(node) && !core.system.nodes[node].is_spare {
         return Err(NoEffect::MachineLost { machine: core.machine_name(node) });

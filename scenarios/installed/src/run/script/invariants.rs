@@ -21,18 +21,20 @@ use crate::{
 /// failed.
 type QueryResult = Result<Vec<InvariantOutput>, QueryError<CommandError>>;
 
-/// Checks every invariant on all nodes while the system is idle, either before the first fault or after the recovery.
+/// Runs the command of every invariant for all nodes, and checks the output, while the system is idle, either before
+/// the first fault or after the recovery.
 pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
     // Let the background queries finish first.
     world.run_until(u64::MAX, &|world| !world.invariant_queries().any_pending())?;
     for invariant in &world.system().operator.invariants {
         check_with_retries(world, invariant)?;
     }
+    // This stops the run if a checker reported a violation.
     world.run_for(Nanos::ZERO)
 }
 
-/// Queries one invariant until all nodes respond, and agree if it is `equal-at-rest`, or until the `recovery` timeout
-/// expires. It then passes the outputs to the checker.
+/// Queries one invariant repeatedly, and passes the last outputs to the checker. It stops when the `recovery` timeout
+/// expires, or when all nodes respond. For an `equal-at-rest` invariant, they must also agree.
 ///
 /// A failure before the first fault is a mistake in the system file, so it stops the run without a verdict.
 fn check_with_retries(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
@@ -42,6 +44,7 @@ fn check_with_retries(world: &mut World<'_>, invariant: &Invariant) -> Result<()
         Ok(if is_settled { Ok(result) } else { Err(result) })
     })?;
     let is_settled = last_attempt.is_ok();
+    // After a timeout, the last result is used as well.
     let (Ok(result) | Err(result)) = last_attempt;
 
     let is_before_faults = world.phase() != Phase::Healed;
@@ -63,41 +66,45 @@ fn check_with_retries(world: &mut World<'_>, invariant: &Invariant) -> Result<()
         return reject_invariant(world.core(), invariant, first_node, &format!("differs: {}", values.join(", ")));
     }
 
+    let is_at_rest = !is_before_faults;
     for output in outputs {
         if is_before_faults {
             require_checkable_output(world.core(), invariant, &output)?;
         }
-        world.record_invariant_output(invariant, output, !is_before_faults);
+        world.record_invariant_output(invariant, output, is_at_rest);
     }
 
-    // Only repeated outputs can show that one node kept its claim while another one made the same claim.
+    // Query a second time. Only repeated outputs can show that two nodes held a claim, such as leadership, at once.
     if invariant.properties.contains(&Property::AtMostOne) && !is_before_faults {
+        let is_at_rest = false;
         for output in query_all_nodes(world, invariant)?.unwrap_or_default() {
-            world.record_invariant_output(invariant, output, false);
+            world.record_invariant_output(invariant, output, is_at_rest);
         }
     }
     Ok(())
 }
 
-/// Queries an invariant once on each node for a `check` step, and passes the outputs to the checker. Returns whether
-/// all nodes responded, and agreed if it is `equal-at-rest`. No background query may be running.
+/// Queries an invariant once on each node for a `check` step, and passes the outputs to the checker. Returns true if
+/// all nodes responded and, for an `equal-at-rest` invariant, printed the same text. No background query may be
+/// running.
 pub fn check_once(world: &mut World<'_>, invariant: &Invariant) -> Result<bool, Stop> {
     let Ok(outputs) = query_all_nodes(world, invariant)? else { return Ok(false) };
     let is_settled = agree_if_required(invariant, &outputs);
+    let is_at_rest = false;
     for output in outputs {
-        world.record_invariant_output(invariant, output, false);
+        world.record_invariant_output(invariant, output, is_at_rest);
     }
     Ok(is_settled)
 }
 
-/// Whether all nodes printed the same text, or the invariant does not require that because it is not `equal-at-rest`.
+/// Whether all nodes printed the same text for an `equal-at-rest` invariant. Always true for other invariants.
 fn agree_if_required(invariant: &Invariant, outputs: &[InvariantOutput]) -> bool {
     let [(_, _, first_value), others @ ..] = outputs else { return true };
     !invariant.properties.contains(&Property::EqualAtRest) || others.iter().all(|(_, _, value)| value == first_value)
 }
 
-/// Runs an invariant's command for each of its nodes in turn, up to the first failure. From the fault phase on, a
-/// command that exits with status 99 reports a violation, which stops the run.
+/// Runs an invariant's command for each of its nodes in turn, and returns all outputs or the first failure. From the
+/// fault phase on, a command that exits with status 99 reports a violation, which stops the run.
 fn query_all_nodes(world: &mut World<'_>, invariant: &Invariant) -> Result<QueryResult, Stop> {
     let mut outputs = Vec::new();
     for node in nodes_to_query(world.machines(), invariant) {
@@ -119,8 +126,8 @@ fn query_all_nodes(world: &mut World<'_>, invariant: &Invariant) -> Result<Query
     Ok(Ok(outputs))
 }
 
-/// Rejects an invariant whose first output would let it pass vacuously: text that is not a number for `never-falls`, or
-/// empty text for `equal-at-rest`.
+/// Stops the run without a verdict if an invariant's output before the first fault would let it pass vacuously: text
+/// that is not a number for `never-falls`, or empty text for `equal-at-rest`.
 fn require_checkable_output(core: &Core<'_>, invariant: &Invariant, output: &InvariantOutput) -> Result<(), Stop> {
     let (node, _, value) = output;
     if invariant.properties.contains(&Property::NeverFalls) && parse_number(value).is_none() {

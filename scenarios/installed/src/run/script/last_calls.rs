@@ -21,7 +21,7 @@ pub enum CallFailure<E> {
 }
 
 /// Retries `attempt`, which calls the client function `name`, for up to the `recovery` timeout plus `extra_time`. The
-/// second argument of `attempt` says whether half of that time has passed.
+/// boolean argument of `attempt` says whether half of that time has passed.
 ///
 /// If no attempt succeeds, and the function itself failed at least once, this reports a violation. If no attempt got as
 /// far as calling the function, it only records that the function was not checked.

@@ -23,18 +23,19 @@ const UPTIME_MIN: Nanos = Nanos::secs(5);
 /// system calls.
 const UPTIME_AFTER_RESTART: Nanos = Nanos::secs(30);
 
-/// The longer watch of restarted servers may cost the run's system calls so far, divided by this number. The budget
-/// counts calls because they are the same in every replay, unlike CPU time.
+/// Watching restarted servers for longer than [`UPTIME_MIN`] has a budget: the run's number of system calls so far,
+/// divided by this number. It counts calls because they are the same in every replay, unlike CPU time.
 const CALL_BUDGET_DIVISOR: u64 = 20;
 
-/// The number of system calls that the longer watch of restarted servers may always cost, even after a short run.
+/// The number of system calls that may always be spent on watching restarted servers at the end of a run, even if the
+/// run was short.
 const CALL_BUDGET_MIN: u64 = 2000;
 
 /// The time between two checks of the servers' uptimes.
 const POLL_INTERVAL: Nanos = Nanos::millis(250);
 
-/// A server that exits this many times during the watch is in a crash loop, once the watch has outlasted the `recovery`
-/// timeout.
+/// A server counts as being in a crash loop if it exits this many times while it is watched at the end of a run. That
+/// is only reported after the `recovery` timeout.
 const CRASH_LOOP_EXITS: u32 = 2;
 
 /// Waits until every server has stayed up long enough since its last start, and checks that restarted ones are still
@@ -77,14 +78,15 @@ pub fn watch_servers(world: &mut World<'_>) -> Result<(), Stop> {
     world.flush_partial_lines()
 }
 
-/// How often a node's server has exited by itself, as its `restart` key allows.
+/// The number of times that a node's server exited by itself, and was restarted as its `restart` key allows.
 fn exit_count(world: &World<'_>, node: usize) -> u32 {
     let (count, _) = world.servers().allowed_exits(node);
     count
 }
 
 /// Whether a server must be watched for longer, because it is about to restart, or started too recently to be trusted.
-/// `is_within_budget` says whether the longer watch after a restart is still affordable.
+/// `is_within_budget` says whether the run can still afford the system calls for watching a restarted server for
+/// [`UPTIME_AFTER_RESTART`].
 fn needs_more_uptime(world: &World<'_>, node: usize, now_ns: u64, is_within_budget: bool) -> bool {
     if world.servers().is_repeated_job(node) {
         return false;

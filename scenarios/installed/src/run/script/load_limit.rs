@@ -1,7 +1,7 @@
 //! Limits the clients' operations while a `work` step is only waiting for other steps.
 //!
-//! Operations account for most of a run's CPU time. A short round of a plan needs a few of them around its fault, but
-//! none while it waits for a restart, or for an event that never occurs.
+//! Operations account for most of a run's CPU time. A plan needs a few of them around each fault, but none while it
+//! waits for a restart, or for an event that never occurs.
 
 use harness::plan::When;
 
@@ -10,7 +10,8 @@ use crate::{
     spec::{knobs, steps::StepKind},
 };
 
-/// Pauses the clients during one `work` step once they have begun as many operations as the plan's `load` knob allows.
+/// Saves CPU time during one `work` step, which lets the clients run while other steps finish. It pauses the clients
+/// once they have begun as many operations as the plan's `load` knob allows.
 pub struct LoadLimiter {
     /// The clients' total number of operations when the current allowance started.
     operations_at_reset: u64,
@@ -28,10 +29,11 @@ impl LoadLimiter {
         }
     }
 
-    /// Pauses the clients if they have used up their allowance of operations, and resumes them otherwise.
+    /// Pauses the clients if they have begun as many operations as the plan's `load` knob allows, and resumes them
+    /// otherwise. Does nothing if that knob is 0, or if the clients choose their own operations.
     ///
-    /// The allowance starts over when a `hold` step suspends a thread. There is no limit while a node is isolated, or
-    /// while a step waits for an event that client operations must cause.
+    /// The count starts over when a `hold` step suspends a thread. There is no limit while a node is isolated, or while
+    /// a step waits for an event that client operations must cause.
     pub fn update(&mut self, world: &mut World<'_>) {
         let allowance = world.plan().knobs.get(knobs::LOAD);
         if allowance == 0 || !world.clients_take_orders() {
@@ -69,8 +71,8 @@ fn is_fault_active(world: &World<'_>, kind: StepKind) -> bool {
     world.faults().active_steps().any(|position| world.plan().steps[position].action.step_kind() == kind)
 }
 
-/// Whether a plan step is waiting for an event that ordinary client operations must cause, because the step does not
-/// follow a fault or an admin command.
+/// Whether a plan step is waiting for an event that only ordinary client operations can cause, so that the clients must
+/// keep running. That is assumed unless the step follows a fault or an admin command.
 fn awaits_workload_event(core: &Core<'_>, now_ns: u64) -> bool {
     let steps = &core.plan.steps;
     (0..steps.len()).any(|position| {

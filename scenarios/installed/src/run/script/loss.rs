@@ -20,8 +20,8 @@ use crate::{
     spec::{machines::Machines, settings::StoredData},
 };
 
-/// Tracks which data a running procedure must preserve, and which losses it was allowed so far. Nested procedures share
-/// the tracker of the outermost one.
+/// Tracks which data a running admin procedure, such as a restore, must preserve, and which losses it was allowed so
+/// far. Nested procedures share the tracker of the outermost one.
 #[derive(Default)]
 pub struct LossTracker {
     /// The data that the last `remember` step read. It must survive any later loss.
@@ -47,7 +47,8 @@ pub struct FailoverRead {
 }
 
 impl LossTracker {
-    /// Decides whether removing the `lost` nodes may lose writes. If so, returns the replicas that remain.
+    /// Decides whether a procedure step that removes the `lost` nodes may lose writes. If so, returns the replicas that
+    /// remain. Returns `None` if it must not lose any.
     ///
     /// `may_lose` is the step's `may-lose` key. By default, writes may be lost unless a majority of the replicas
     /// remains. If a shard is removed, they may be lost only after a `remember` step covered all data.
@@ -67,8 +68,8 @@ impl LossTracker {
         may_lose.unwrap_or(may_lose_by_default).then_some(survivors)
     }
 
-    /// Waits until the replicas agree at the end of the procedure `table`. A replica that has not discarded the lost
-    /// writes yet would otherwise show them to the clients.
+    /// Waits until the replicas agree at the end of the admin procedure named `table`. A replica that has not discarded
+    /// the lost writes yet would otherwise show them to the clients.
     pub fn await_stale_replicas(&self, world: &mut World<'_>, table: &str) -> Result<(), Stop> {
         for data in world.readable_data() {
             data.await_replicas(world, table, &self.stale_nodes)?;
@@ -76,8 +77,8 @@ impl LossTracker {
         Ok(())
     }
 
-    /// Handles a step of the procedure `table` that removes replicas, but must not lose writes. The workloads are told
-    /// only if an earlier step was allowed to lose some.
+    /// Handles a step of the admin procedure named `table` that removes replicas, but must not lose writes. If an
+    /// earlier step was allowed to lose some, this tells the workloads, because their clients may still be stopped.
     pub fn forbid_loss(&self, world: &mut World<'_>, table: &str) {
         if self.previously_kept.is_some() {
             for data in world.readable_data() {
@@ -86,8 +87,11 @@ impl LossTracker {
         }
     }
 
-    /// Tells the workloads and the checkers that the procedure `table`, which works on `target`, may lose all earlier
-    /// writes except those in `must_keep`. It also voids the earlier invariant outputs of every node but `survivor`.
+    /// Tells the workloads and the checkers that the admin procedure named `table`, which works on the node `target`,
+    /// may lose all earlier writes except those in `must_keep`.
+    ///
+    /// `survivor` is the node from which `must_keep` was read, if any. The invariant outputs of all other nodes may
+    /// contradict their earlier ones from here on.
     pub fn excuse_loss(
         &mut self,
         world: &mut World<'_>,
@@ -126,15 +130,15 @@ impl LossTracker {
     }
 }
 
-/// Whether a procedure may continue a wait that started at `began_ns`. There is no limit during the fault phase. After
-/// it, the `recovery` timeout applies, counted from `began_ns` or from the end of the faults, whichever is later.
+/// Whether an admin procedure may continue a wait that started at `began_ns`. There is no limit during the fault phase.
+/// After it, the `recovery` timeout applies, counted from `began_ns` or from the end of the faults, whichever is later.
 pub fn has_time_left(world: &mut World<'_>, began_ns: u64) -> bool {
     let deadline_ns = began_ns.max(world.core().healed_ns()).saturating_add(world.system().limits.recovery.0);
     world.phase() != Phase::Healed || world.now_ns() < deadline_ns
 }
 
-/// Reads each workload's data on `nodes` through a client, to learn what the procedure `table` must preserve. Returns
-/// the IDs of the groups of reads that succeeded, and were served by those nodes themselves.
+/// Reads each workload's data on `nodes` through a client, to learn which writes the admin procedure named `table` must
+/// not lose. Returns the IDs of the groups of reads that succeeded, and were served by those nodes themselves.
 pub fn read_data_to_keep(world: &mut World<'_>, table: &str, nodes: &[usize]) -> Result<Vec<u64>, Stop> {
     let mut read_ids = Vec::new();
     for data in world.readable_data() {

@@ -1,4 +1,4 @@
-//! Executes admin procedures, which are admin tables with a list of steps.
+//! Executes admin procedures: the `[admin.NAME]` tables of a system file that have a list of steps, such as a restore.
 //!
 //! Like a patient operator, the script retries each step until it succeeds. Faults continue in the meantime, and end on
 //! schedule. A step fails only if it still does not work when the `recovery` timeout after the faults expires.
@@ -41,8 +41,8 @@ use crate::{
     },
 };
 
-/// The failure of a procedure's command that targets a role: either the role could not be resolved to a node, or the
-/// command itself failed.
+/// The failure of an admin command that targets a role, such as `leader`: either the role could not be resolved to a
+/// node, or the command itself failed.
 #[derive(Debug, thiserror::Error)]
 enum RoleCommandError {
     #[error(transparent)]
@@ -60,7 +60,8 @@ impl FrozenText for RoleCommandError {
     }
 }
 
-/// The state of one admin table that is being executed. A table that another one calls has its own `Procedure`.
+/// The state of one `[admin.NAME]` table while its steps are executed. A table that another one calls has its own
+/// `Procedure`.
 struct Procedure<'a> {
     /// The disks that the nodes' `once` commands prepared, for setting up a wiped or replaced node.
     disks: &'a PreparedDisks,
@@ -77,18 +78,20 @@ struct Procedure<'a> {
     step_number: u64,
     /// Whether an earlier step has succeeded, in this table or in one that called it.
     has_earlier_success: bool,
+    /// The data that must survive the steps that remove replicas.
     losses: LossTracker,
-    /// The first step that removes or starts a node after this table returns to its callers.
+    /// The first `lose`, `wipe` or `start` step that will run after this table returns to its callers.
     next_change_in_callers: Option<NextChange>,
 }
 
-/// The state that a nested admin table inherits from the table that calls it. The outermost table uses the default.
+/// The state that a nested admin procedure inherits from the procedure that calls it. The outermost one uses the
+/// default.
 #[derive(Default)]
 struct CallerState {
     losses: LossTracker,
     /// Whether a step has already succeeded in any of the calling tables.
     has_earlier_success: bool,
-    /// The first step that removes or starts a node after the nested table returns.
+    /// The first `lose`, `wipe` or `start` step that will run after the nested table returns.
     next_change: Option<NextChange>,
 }
 
@@ -97,8 +100,8 @@ impl<'a> Procedure<'a> {
         &self.table.steps[self.step_number as usize - 1]
     }
 
-    /// Returns the node among `survivors` from which the procedure is certain to recover the data: the only survivor,
-    /// or else the target, if the table has a `node` key.
+    /// Returns the node among `survivors` whose data a failover is certain to use: the only survivor, or else the
+    /// procedure's target, if its table has a `node` key. Returns `None` if the system could pick any of them.
     fn certain_survivor(&self, survivors: &[usize]) -> Option<usize> {
         match survivors {
             [only] => Some(*only),
@@ -107,8 +110,8 @@ impl<'a> Procedure<'a> {
         }
     }
 
-    /// Returns the role, such as `leader`, that the current step targets. A role must be resolved again for every
-    /// attempt, because it can move to another node.
+    /// Returns the role, such as `leader`, that the current step targets, or `None` if it targets no role. A role must
+    /// be resolved again for every attempt, because it can move to another node.
     fn current_role(&self, world: &World<'_>) -> Option<&'a str> {
         // A single command that is being retried uses its table's `node` key, unless the plan's step named a node.
         let uses_table_target = self.table.is_command
@@ -120,8 +123,9 @@ impl<'a> Procedure<'a> {
     }
 }
 
-/// Executes the admin table that `invocation` names to its end, including nested tables. Afterwards, it restarts any
-/// server that the table left down, waits for stale replicas, and resumes the clients.
+/// Executes all steps of the `[admin.NAME]` table that `invocation` names, including nested tables. Afterwards, it
+/// restarts any server that the table left down, waits until the replicas have dropped any lost writes, and resumes the
+/// clients.
 pub fn execute(world: &mut World<'_>, disks: &PreparedDisks, invocation: AdminInvocation) -> Result<(), Stop> {
     world.operator_mut().set_in_procedure(true);
     let last_data_node = world.machines().data_nodes().pop();
@@ -145,8 +149,8 @@ pub fn execute(world: &mut World<'_>, disks: &PreparedDisks, invocation: AdminIn
     world.run_stage(Stage::Resume)
 }
 
-/// Executes the steps of one admin table for the node `target`. Returns the caller's loss tracker, updated with this
-/// table's steps.
+/// Executes the steps of the `[admin.NAME]` table at `table_index` for the node `target`. Returns the caller's record
+/// of the data that must survive, updated with this table's steps.
 fn execute_table(
     world: &mut World<'_>,
     disks: &PreparedDisks,
@@ -184,8 +188,8 @@ fn execute_table(
     Ok(procedure.losses)
 }
 
-/// Resolves the nodes that a procedure step names, and applies its action to them. If the step stops servers at the
-/// beginning of a failover, this also records the data that the failover must preserve.
+/// Resolves the nodes that a step of an admin procedure names, and applies its action to them. If the step stops
+/// servers at the beginning of a failover, this also records the data that the failover must preserve.
 fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &ProcedureStep) -> Result<(), Stop> {
     if let ProcedureAction::Run(command) | ProcedureAction::Check(command) = &step.action
         && let Some(role) = procedure.current_role(world)
@@ -198,6 +202,7 @@ fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Pro
         None => vec![retry_step(world, procedure, procedure.target, |world| resolve_role(world, &step.node))?],
     };
     if matches!(step.action, ProcedureAction::Start(_) | ProcedureAction::Restart(_)) {
+        // A wiped node counts as a replica again once it starts.
         procedure.losses.wiped_nodes.retain(|node| !nodes.contains(node));
     }
 
@@ -208,7 +213,7 @@ fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Pro
     let Some(survivors) = failover_survivors else { return apply_action(world, procedure, step, &nodes) };
 
     // The system may fail over as soon as these servers stop. Clients would then see lost writes before the later
-    // `lose` or `wipe` step excuses them.
+    // `lose` or `wipe` step tells the checkers to tolerate that.
     world.run_stage(Stage::Interrupt)?;
     apply_action(world, procedure, step, &nodes)?;
 
@@ -223,7 +228,8 @@ fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Pro
     Ok(())
 }
 
-/// Resolves the `node` key of a procedure step. Returns `None` for a role, which can only be resolved by a command.
+/// Returns the nodes that `name`, the `node` key of a step in an admin procedure, refers to. Returns `None` for a role
+/// such as `leader`, which only a command can resolve.
 ///
 /// `same` means `target`, and `others` means `peers`. A kind of node means its current members, or all nodes of that
 /// kind if none of them is a member.
@@ -242,7 +248,8 @@ fn resolve_nodes(world: &World<'_>, name: &str, target: usize, peers: &[usize]) 
     }
 }
 
-/// Applies the action of a procedure step to `nodes`, and retries whatever can fail until it succeeds.
+/// Applies the action of a step in an admin procedure, such as `run`, `stop` or `wipe`, to `nodes`. It retries whatever
+/// can fail until it succeeds.
 fn apply_action(
     world: &mut World<'_>,
     procedure: &mut Procedure<'_>,
@@ -292,7 +299,8 @@ fn apply_action(
     Ok(())
 }
 
-/// Executes a procedure's `admin` step: runs another admin table once for each of `nodes`, with that node as target.
+/// Executes the `admin` step of a procedure: runs the `[admin.NAME]` table at `table_index` once for each of `nodes`,
+/// with that node as target.
 fn call_nested_table(
     world: &mut World<'_>,
     procedure: &mut Procedure<'_>,
@@ -313,7 +321,8 @@ fn call_nested_table(
     Ok(())
 }
 
-/// Retries a procedure's command until it succeeds. Each attempt first looks up which node currently has `role`.
+/// Retries a command of an admin procedure until it succeeds. Each attempt first looks up which node currently has
+/// `role`, such as `leader`, and runs the command for that node.
 fn retry_command_on_role(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
@@ -329,8 +338,8 @@ fn retry_command_on_role(
     })
 }
 
-/// Runs the command of a `run` or `check` step for one node, and waits for it. If it exits with status 99, it has
-/// detected a violation, and the run stops.
+/// Runs the command of an admin procedure's `run` or `check` step for one node, and waits for it. The inner error is
+/// the command's failure. If it exits with status 99, it has detected a violation, and the run stops.
 fn run_command_once(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
@@ -360,8 +369,8 @@ fn run_command_once(
     Ok(Ok(()))
 }
 
-/// Shuts down the servers of `nodes` cleanly, and waits until all have exited. They stay down until the procedure
-/// starts them or ends.
+/// Shuts down the servers of `nodes` cleanly, and waits until all have exited. They stay down until the current admin
+/// procedure starts them or ends.
 fn stop_and_keep_down(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop> {
     for &node in nodes {
         world.set_held_down(node, true);
@@ -370,7 +379,7 @@ fn stop_and_keep_down(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop
     world.run_until(u64::MAX, &|world| nodes.iter().all(|node| !world.servers().is_running(*node)))
 }
 
-/// Kills the servers of `nodes`. They stay down until the procedure starts them or ends.
+/// Kills the servers of `nodes`. They stay down until the current admin procedure starts them or ends.
 fn kill_and_keep_down(world: &mut World<'_>, nodes: &[usize]) {
     for &node in nodes {
         world.set_held_down(node, true);
@@ -421,8 +430,8 @@ fn reprovision(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize) ->
     })
 }
 
-/// Called before a `lose` or `wipe` step destroys the disks of the `lost` nodes. If the step may lose writes, this
-/// determines the data that must survive, and tells the checkers to tolerate the loss of the rest.
+/// Called before an admin procedure's `lose` or `wipe` step destroys the disks of the `lost` nodes. If the step may
+/// lose writes, this determines the data that must survive, and tells the checkers to tolerate the loss of the rest.
 ///
 /// That data comes from the last `remember` step, or else from the procedure's target if it survives, or else from the
 /// first surviving replica. `may_lose` is the step's `may-lose` key.
@@ -458,10 +467,10 @@ fn prepare_for_loss(
     procedure.losses.excuse_loss(world, &procedure.table.name, procedure.target, must_keep, source_node)
 }
 
-/// Kills the servers that are about to be `lost`, and then reads the workloads' data on `survivor`. Returns the IDs of
-/// the groups of reads.
+/// Kills the servers that are about to be `lost`, and then reads the workloads' data on `survivor`, to learn which
+/// writes must survive a failover to it. Returns the IDs of the groups of reads.
 ///
-/// Unlike a `dump`, a client's read could otherwise be served with data from the other nodes.
+/// The servers are killed first because a client's read, unlike a `dump`, could be served with their data.
 fn read_survivor_alone(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
@@ -477,8 +486,9 @@ fn read_survivor_alone(
     Ok(read_ids)
 }
 
-/// Returns all keys and values that `nodes` store, retrying each dump until it succeeds. Returns `None` if the system
-/// file has no `dump` command.
+/// Returns all keys and values that `nodes` store, so that the checkers can require them after a loss of writes. It
+/// retries the user's `dump` command for each node until it succeeds. Returns `None` if the system file has no such
+/// command.
 fn dump_keys(world: &mut World<'_>, procedure: &Procedure<'_>, nodes: &[usize]) -> Result<Option<Entries>, Stop> {
     let Some(data) = world.readable_data().find(|data| data.has_dump(world)) else { return Ok(None) };
     let mut contents = ledger::Contents::new();

@@ -27,7 +27,7 @@ pub fn verify_recovery(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(
     // Remember whether the clients reached a server, before the script sends requests of its own.
     world.have_clients_talked();
     world.run_stage(Stage::InspectData)?;
-    // An admin command that did not succeed until now may also not have destroyed data until now.
+    // An admin command that only succeeds now may destroy data now, so read the data again.
     if retry_failed_commands(world, disks)? {
         world.run_stage(Stage::InspectData)?;
     }
@@ -40,6 +40,7 @@ pub fn verify_recovery(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(
     world.record_at_rest();
 
     if !world.recorder().has_violation() {
+        // Again, remember the clients' own contacts first.
         world.have_clients_talked();
         world.run_stage(Stage::LastCalls)?;
         // The script's own requests must not count as the clients having reached a server.
@@ -66,8 +67,8 @@ pub fn remove_unresponsive_damaged_nodes(
     Ok(())
 }
 
-/// Whether a node with a corrupted file is ready, and responds to reads of every workload's data. It also returns true
-/// if the node has already left the system, so that the caller stops retrying.
+/// Whether a node with a corrupted file is ready, and responds to reads of every workload's data. Also returns true if
+/// the node has already left the system, so that the caller stops retrying.
 fn serves_data(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
     let mut responds = check_ready(world, node)?.is_ok();
     for data in world.readable_data() {
@@ -98,7 +99,8 @@ pub fn report_no_recovery<T>(
     mut message: String,
     frozen: &NoRecovery,
 ) -> Result<T, Stop> {
-    // If the server has exited, its log tail tells this failure apart from others.
+    // `site` becomes part of the fingerprint. If the server has exited, its log tail tells this failure apart from
+    // others.
     let site_details = match world.logs().last_error_line(node) {
         Some(log_tail) if !world.servers().is_running(node) => fingerprint_clauses(&log_tail),
         _ => file_clause(&frozen.reason),
@@ -107,8 +109,8 @@ pub fn report_no_recovery<T>(
 
     let explanation = missing_files::explanation(world.core(), world.programs(), node, &message);
     let missing_file = missing_files::find_removal(world.core(), node, &message).map(|removal| removal.path);
-    // Earlier releases derived the headline from the message, so they omitted an explanation that would have changed
-    // the headline. This keeps their messages.
+    // Earlier releases derived the failure's headline from its message. They left out any explanation that would have
+    // changed the headline, and this keeps their messages the same.
     if frozen.headline_ignores(&explanation) {
         message += &explanation;
     }

@@ -32,7 +32,8 @@ use crate::{
 /// from another directory is running its own script, and not a server from the wrong release.
 const INTERPRETERS: [&str; 8] = ["sh", "bash", "python", "java", "node", "perl", "ruby", "sleep"];
 
-/// The label mask that selects the files of all programs, including clients and setup commands.
+/// The mask for `Cluster::files_with_labels` that selects the files that any program used, including clients and setup
+/// commands.
 const ANY_LABEL: u8 = 0;
 
 /// The device and inode numbers of a file on the host.
@@ -41,7 +42,8 @@ type FileId = [u64; 2];
 /// A host file that a program ran or opened, with the path by which the program found it.
 type UsedFile = (FileId, PathBuf);
 
-/// The contents of the release directories that the user passed as `--path` and `--upgrade-path`.
+/// The contents of the release directories that the user passed as `--path` and `--upgrade-path`. They show after the
+/// run whether the servers really came from those directories.
 pub struct Releases {
     first: ReleaseDirectory,
     upgrade: ReleaseDirectory,
@@ -58,7 +60,8 @@ struct ReleaseUsage {
     non_tool_files: Vec<UsedFile>,
     /// For each process that was alive when its node became ready, the programs that it and its ancestors ran.
     live_lineages: Vec<Lineage>,
-    /// The `live_lineages` of processes that use the network. If none on a node does, all of that node's are included.
+    /// The `live_lineages` of the processes that use the network, which are taken to be the servers. If no process on a
+    /// node uses the network, all of that node's lineages are included.
     server_lineages: Vec<Lineage>,
 }
 
@@ -72,8 +75,8 @@ impl Releases {
         }
     }
 
-    /// Records whether the servers really came from each release directory. It also marks an upgrade as untested if it
-    /// only restarted the same programs. `is_complete` says whether the run got through all phases.
+    /// Records, for the summary, whether the servers really came from each release directory. It also marks an upgrade
+    /// as untested if it only restarted the same programs. `is_complete` says whether the run got through all phases.
     pub(super) fn record_evidence(&self, world: &mut World<'_>, is_complete: bool) {
         let system = world.system();
         let upgradable: Vec<usize> =
@@ -90,13 +93,15 @@ impl Releases {
             && !upgrade_usage.live_lineages.is_empty()
             && !upgrade_usage.differs_from(&first_usage);
 
+        let is_first_release = true;
         if let Some(path) = &system.paths.first
-            && let Some(evidence) = self.first.evaluate(world, &first_usage, true, is_complete)
+            && let Some(evidence) = self.first.evaluate(world, &first_usage, is_first_release, is_complete)
         {
             world.obligations().set_status(ObligationKind::ReleaseDirectory.named(path), evidence);
         }
+        let is_first_release = false;
         if let Some(path) = &system.paths.upgrade
-            && let Some(mut evidence) = self.upgrade.evaluate(world, &upgrade_usage, false, is_complete)
+            && let Some(mut evidence) = self.upgrade.evaluate(world, &upgrade_usage, is_first_release, is_complete)
         {
             if evidence == Met && has_same_files && changed_command_nodes.is_empty() {
                 evidence = Against(UnmetReason::SameRelease.into());
@@ -104,8 +109,8 @@ impl Releases {
             world.obligations().set_status(ObligationKind::ReleaseDirectory.named(path), evidence);
         }
 
-        // With `--upgrade-path`, all nodes restart, although the new release may change only some kinds of them. So
-        // only the `upgrade` key requires each kind to change.
+        // With `--upgrade-path`, all nodes restart, although the new release may change only some kinds of nodes. But a
+        // kind that sets the `upgrade` key must really change.
         if system.paths.upgrade.is_none() {
             for node in same_command_nodes {
                 let config = &system.nodes[node];
@@ -139,6 +144,7 @@ impl ReleaseDirectory {
         self.0.iter().any(|(_, entry_id)| entry_id == file_id)
     }
 
+    /// Whether any of these used files is one of this directory's entries.
     fn contains_any(&self, files: &[UsedFile]) -> bool {
         files.iter().any(|file| self.contains(file))
     }
@@ -151,8 +157,8 @@ impl ReleaseDirectory {
         if self.contains(file) { None } else { Some(*entry_id) }
     }
 
-    /// Decides whether the nodes ran a server from this directory, given the files that they used in its release.
-    /// Returns `None` if the run does not tell.
+    /// Decides whether the nodes ran a server from this release directory, given the files that they used while running
+    /// that release. Returns `Met` if they did, or else the reason why not. Returns `None` if the run is inconclusive.
     ///
     /// `is_first_release` is true for `--path`. `is_complete` says whether the run got through all phases.
     fn evaluate(
@@ -170,6 +176,7 @@ impl ReleaseDirectory {
 
         // Look for servers that came from elsewhere, although this directory has a program with their name.
         for lineage in &usage.server_lineages {
+            // The most recent executable comes first.
             let executable = &lineage.files[0];
             let (_, path) = executable;
             let Some(bypassed_id) = self.bypassed_entry(executable) else { continue };
@@ -203,7 +210,8 @@ impl ReleaseDirectory {
 }
 
 impl ReleaseUsage {
-    /// Collects what the nodes used while they ran the upgraded release, or the first one if `is_upgraded` is false.
+    /// Collects the host files that the nodes ran or opened under the upgraded release, or under the first one if
+    /// `is_upgraded` is false.
     fn collect(world: &mut World<'_>, is_upgraded: bool) -> Self {
         let files = world.cluster().files_with_labels(RELEASE_LABELS[usize::from(is_upgraded)]);
         let executed: BTreeSet<FileId> = world.cluster().started_files().into_iter().collect();
@@ -224,8 +232,8 @@ impl ReleaseUsage {
         Self { files, non_tool_files, live_lineages, server_lineages }
     }
 
-    /// Whether this release really differs from `first`: its servers ran a program that `first` never used, or replaced
-    /// one file, such as a library, with another.
+    /// Whether this release really differs from `first`: its servers ran a program that `first` never used, or it
+    /// replaced one file, such as a library, with another.
     ///
     /// An additional file alone proves nothing, because a restart reads more files than a first start.
     fn differs_from(&self, first: &Self) -> bool {
@@ -234,7 +242,8 @@ impl ReleaseUsage {
         has_new_program || (self.has_file_missing_from(first) && first.has_file_missing_from(self))
     }
 
-    /// Whether this release used a file, not counting tools, for which `other` used no identical one.
+    /// Whether this release used a file that `other` did not use, not even as an identical copy. Short-lived tools do
+    /// not count.
     fn has_file_missing_from(&self, other: &Self) -> bool {
         self.non_tool_files.iter().any(|file| !other.has_equal_file(file))
     }
@@ -258,7 +267,8 @@ fn is_interpreter(program: &Path) -> bool {
     INTERPRETERS.contains(&name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
 }
 
-/// Whether a node starts the same way before and after an upgrade.
+/// Whether a node starts the same way before and after an upgrade. If it does, only its files can differ between the
+/// releases.
 ///
 /// In a container, the image and the command must be identical. Otherwise, the commands may differ only in words that
 /// name programs with the same contents.
@@ -288,7 +298,8 @@ fn name_identical_programs(paths: &Paths, first_word: &str, second_word: &str) -
     }
 }
 
-/// Looks up a word of a command in the release directories, and then in the machines' default `PATH`.
+/// Looks up a word of a command in the release directories, and then in the machines' default `PATH`. Returns the first
+/// regular file with that name.
 fn find_program(paths: &Paths, word: &str) -> Option<PathBuf> {
     let directories = paths.directories().map(String::as_str).chain(DEFAULT_PATH.split(':'));
     // If the word is an absolute path, `join` ignores the directory.

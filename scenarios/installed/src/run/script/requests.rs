@@ -22,7 +22,8 @@ pub struct QueryError<E> {
     pub error: E,
 }
 
-/// Sends `requests` to a client, which executes them until one fails, and returns their results.
+/// Sends `requests` to a client, and waits while it executes them. The client stops at the first failure. Returns the
+/// results in order.
 ///
 /// A client that exits, hangs or skips requests is killed. The last result is then an error.
 pub fn request_batch(
@@ -30,7 +31,8 @@ pub fn request_batch(
     id: ClientId,
     requests: Vec<Request>,
 ) -> Result<Vec<Result<Value, OperationError>>, Stop> {
-    // The client of a `[workload.KIND]` table may skip requests: it performs no operation on a lease that it lacks.
+    // The client of a `[workload.KIND]` table may skip requests. For example, it cannot release a lease that it does
+    // not hold.
     let replies_min = if world.clients().get(id).is_worker() { 0 } else { requests.len() };
     world.workload_context().clients.send_requests(id, requests)?;
     wait_while_progressing(world, id)?;
@@ -69,8 +71,9 @@ pub fn kill_client(world: &mut World<'_>, id: ClientId) {
     world.workload(id.workload).kill_client(world, id);
 }
 
-/// Has a client execute one request against `node`. A request can result in several operations. Returns the first
-/// error among them, or else the result of the first one, which is `null` if there was none.
+/// Has a client execute one request against `node`, and waits for it. A request can result in several operations.
+/// Returns the first error among them, or else the first operation's result. That is `null` if the client performed no
+/// operation.
 pub fn request_one(
     world: &mut World<'_>,
     id: ClientId,

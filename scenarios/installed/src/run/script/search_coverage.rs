@@ -16,19 +16,22 @@ use crate::{
     spec::steps::Action,
 };
 
-/// A `count` step counts as a hit if this many steps had an effect: the step itself, and the two that it follows.
+/// A plan's `count` step reports its crash point or combination of faults as reached if this many steps had an effect:
+/// the step itself, and the two that it follows.
 const STEPS_PER_HIT: usize = 3;
 
-/// Returns the summary rows that say which of the search's targets this run reached. They come from the plan's `count`
-/// steps if those yield any. Otherwise, a generated plan reports the pairs that occurred.
+/// Returns the summary rows, each with a count, that say which of the search's targets this run reached, such as crash
+/// points. They come from the plan's `count` steps if those yield any. Otherwise, a generated plan reports the
+/// combinations of cluster condition and activity that occurred.
 pub fn rows(world: &World<'_>) -> Vec<(Row, u64)> {
     let counted_rows = rows_from_count_steps(world.core());
     let is_generated = world.plan().scenario != HAND_WRITTEN && world.system().has_faults;
     if counted_rows.is_empty() && is_generated { world.pairs().rows(world.system()) } else { counted_rows }
 }
 
-/// Evaluates the `count` steps of a plan from an earlier release. Returns a row for each crash point that the run hit
-/// or waited for in vain, and for each pair that it hit.
+/// Evaluates the `count` steps with which plans from earlier releases mark their targets. Returns a summary row for
+/// each crash point that the run hit or waited for in vain, and for each combination of cluster condition and activity
+/// that it hit.
 fn rows_from_count_steps(core: &Core<'_>) -> Vec<(Row, u64)> {
     // For each target, how many more of its `count` steps must be hits. `is_hit` is false in all keys.
     let mut missing_hits: BTreeMap<Aim, u64> = BTreeMap::new();
@@ -64,13 +67,16 @@ fn rows_from_count_steps(core: &Core<'_>) -> Vec<(Row, u64)> {
     rows
 }
 
-/// Yields `position`, then the position of the step that it is timed after, and so on.
+/// Yields the plan step at `position`, then the step that it is timed after, and so on backwards, as positions in the
+/// plan.
 fn step_chain(core: &Core<'_>, position: usize) -> impl Iterator<Item = usize> {
     std::iter::successors(Some(position), |step| core.preceding_step(*step))
 }
 
-/// Finds the closest step in the chain before `position` that waits for an event. Returns true if that step follows
-/// another one which has had no effect.
+/// Whether the run never started to wait for the event that leads up to the plan step at `position`.
+///
+/// It goes back from that step to the closest one that waits for an event. That wait never began if the step before it
+/// had no effect.
 fn never_began_waiting(core: &Core<'_>, position: usize) -> bool {
     let waiting_step = step_chain(core, position).find(|step| matches!(core.plan.steps[*step].when, When::On(_)));
     let predecessor = waiting_step.and_then(|step| core.preceding_step(step));

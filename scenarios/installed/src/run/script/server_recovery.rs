@@ -2,7 +2,7 @@
 //!
 //! A server with the `restart` key may fail in the same way at every start. More restarts would then only cost time, so
 //! the run skips them. But the server may be waiting for a lock or a session to expire. It is therefore started one
-//! last time when the `recovery` timeout expires, and that start decides.
+//! last time when the `recovery` timeout expires, and the run fails if that start does too.
 
 use harness::plan::Nanos;
 
@@ -12,7 +12,7 @@ use crate::{
     run::{core::Stop, parts::servers::NotReady, world::World},
 };
 
-/// A server that exited earlier must outlive its longest previous run by this margin to count as staying up.
+/// A server that exited earlier must outlive its longest previous uptime by this margin to count as staying up.
 pub const UPTIME_MARGIN: Nanos = Nanos::secs(2);
 
 /// A server that did not become ready, or did not stay up, after the faults ended.
@@ -92,8 +92,9 @@ fn describe_crash_loop(world: &World<'_>, node: usize) -> (String, NoRecovery) {
     (message.to_string(), NoRecovery::crash_loop(message.log_tail.as_deref()))
 }
 
-/// Checks that a server which failed earlier, as its `restart` key allows, keeps running for longer than it did before
-/// any of those failures. It has until the `recovery` timeout to do so. A server without failures passes immediately.
+/// Waits to see whether a server that failed earlier, and was restarted by its `restart` key, stays up. Returns true if
+/// it runs for longer than it did before any of those failures. It has until the `recovery` timeout to do so. A server
+/// without failures passes immediately.
 fn stays_up(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
     let (failures, longest_uptime) = world.servers().allowed_failures(node);
     if failures == 0 || world.machines().is_absent(node) {

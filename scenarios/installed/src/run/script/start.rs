@@ -21,7 +21,7 @@ use crate::{
             programs::Owner,
             servers::{NotReady, STARTUP_GRACE},
         },
-        world::{World, targets::resolve_role},
+        world::{FIRST_CLIENT, World, targets::resolve_role},
     },
     spec::container::StartCondition,
 };
@@ -43,6 +43,9 @@ const NEW_PORTS_TIMEOUT: Nanos = Nanos::secs(20);
 
 /// The user ID of root.
 const ROOT_UID: u32 = 0;
+
+/// The standard input for a shell command that reads none.
+const NO_INPUT: &str = "";
 
 /// The reason why a machine could not be prepared for the start of its program.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +70,8 @@ impl FrozenText for SetupError {
     }
 }
 
-/// A node that cannot start yet, because a node in its `after` key has not reached the required state.
+/// A node that cannot start yet, because a node in its `after` key has not reached the required state: started, ready
+/// or done.
 struct BlockedNode {
     node: usize,
     dependency: usize,
@@ -77,7 +81,8 @@ struct BlockedNode {
 /// The reason why a node in an `after` key has not reached the required state.
 #[derive(Debug, thiserror::Error)]
 enum DependencyError {
-    /// The dependency has not been started, because it is waiting for another node. So it is not the root cause.
+    /// The dependency has not been started, because it is waiting for another node. This has no message, because errors
+    /// name that other node as the root cause instead.
     #[error("")]
     Waiting,
     #[error(transparent)]
@@ -87,8 +92,8 @@ enum DependencyError {
     Unfinished,
 }
 
-/// Starts all servers for the first time, waits until they are ready, and sets up the client machines. The run is then
-/// in its trial phase.
+/// Starts all servers for the first time, waits until they are ready, and sets up the client machines. The run then
+/// enters its trial, the fault-free phase in which each client operation must succeed once.
 pub fn start_all(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Stop> {
     write_support_files()?;
     let members: Vec<usize> = world.machines().members();
@@ -111,11 +116,12 @@ pub fn start_all(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Sto
     }
 
     world.begin_trial();
+    // The system has started, so a crash that was withheld until now is not a mistake in the setup. Report any.
     for node in world.machines().nodes() {
         world.report_early_crash(node);
     }
 
-    // The operator's machine, if there is one, directly follows the client machines, and has the same user.
+    // The machine for admin commands, if there is one, directly follows the client machines, and has the same user.
     let client = &world.system().client;
     let machine_count = client.count as usize + usize::from(world.machines().has_operator());
     for index in 0..machine_count {
@@ -139,10 +145,10 @@ fn write_support_files() -> Result<(), Stop> {
 }
 
 /// Runs the `setup` command of the `[client]` table, if there is one, on the first client machine. After a failure, it
-/// retries as long as servers keep opening new ports, because they were then not really ready.
+/// retries as long as servers keep opening new ports. A new port shows that a server was still starting.
 fn run_client_setup(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(setup) = &world.system().client.setup else { return Ok(()) };
-    let program = client_shell_program(world.machines(), setup, 0);
+    let program = client_shell_program(world.machines(), setup, FIRST_CLIENT);
     let host = world.machines().client(0);
     let mut result = world.run_command(host, &program, SETUP_TIMEOUT)?;
     while result.is_err() && wait_for_new_ports(world)? {
@@ -175,9 +181,13 @@ fn start_in_dependency_order(world: &mut World<'_>, disks: &PreparedDisks) -> Re
         let waiting_before = waiting.len();
         let root_cause = start_unblocked_nodes(world, disks, &mut waiting)?;
         let has_progressed = waiting.len() < waiting_before;
-        let Some(BlockedNode { node, dependency, reason }) = root_cause.filter(|_| !has_progressed) else {
-            deadline_ns = world.deadline_after(recovery);
-            continue;
+        let BlockedNode { node, dependency, reason } = match root_cause {
+            Some(blocked) if !has_progressed => blocked,
+            // Some node has started, so the timeout starts over.
+            _ => {
+                deadline_ns = world.deadline_after(recovery);
+                continue;
+            }
         };
 
         if world.now_ns() >= deadline_ns || has_exited_for_good(world, dependency) {
@@ -194,8 +204,8 @@ fn start_in_dependency_order(world: &mut World<'_>, disks: &PreparedDisks) -> Re
 
 /// Prepares and starts the nodes in `waiting` whose dependencies are satisfied, and removes them from the list.
 ///
-/// If any node remains blocked, this returns the one to name in an error. It prefers the first node whose dependency is
-/// not itself waiting.
+/// If any node remains blocked, this returns the one to name in an error message. It prefers the first node whose
+/// dependency has already started, because that dependency is the root cause.
 fn start_unblocked_nodes(
     world: &mut World<'_>,
     disks: &PreparedDisks,
@@ -205,7 +215,9 @@ fn start_unblocked_nodes(
     for node in std::mem::take(waiting) {
         if let Some(blocked) = find_unmet_dependency(world, node)? {
             waiting.push(node);
-            if root_cause.as_ref().is_none_or(|earlier| matches!(earlier.reason, DependencyError::Waiting)) {
+            let has_root_cause =
+                root_cause.as_ref().is_some_and(|earlier| !matches!(earlier.reason, DependencyError::Waiting));
+            if !has_root_cause {
                 root_cause = Some(blocked);
             }
             continue;
@@ -219,21 +231,25 @@ fn start_unblocked_nodes(
     Ok(root_cause)
 }
 
-/// Finds the first node in the `after` key of `node` that has not reached its required state. Nodes that are not part
-/// of the system, such as completed jobs, never block.
+/// Finds the first dependency in the `after` key of `node` that has not reached its required state. Nodes that are not
+/// currently members of the cluster, such as completed jobs, never block.
 fn find_unmet_dependency(world: &mut World<'_>, node: usize) -> Result<Option<BlockedNode>, Stop> {
     for (dependency, required_state) in world.system().start_dependencies[node].clone() {
         if world.machines().is_absent(dependency) {
             continue;
         }
-        let reason = match required_state {
-            _ if world.core().start_count(dependency) == 0 => DependencyError::Waiting,
-            StartCondition::Started => continue,
-            StartCondition::Ready => match check_ready(world, dependency)? {
-                Ok(()) => continue,
-                Err(reason) => DependencyError::NotReady(reason),
-            },
-            StartCondition::Done => DependencyError::Unfinished,
+        let reason = if world.core().start_count(dependency) == 0 {
+            DependencyError::Waiting
+        } else {
+            match required_state {
+                StartCondition::Started => continue,
+                StartCondition::Ready => match check_ready(world, dependency)? {
+                    Ok(()) => continue,
+                    Err(reason) => DependencyError::NotReady(reason),
+                },
+                // A job that has completed is absent, and was skipped above.
+                StartCondition::Done => DependencyError::Unfinished,
+            }
         };
         // `check_ready` can advance time, so the dependency may have left the system in the meantime.
         if !world.machines().is_absent(dependency) {
@@ -248,8 +264,8 @@ fn has_exited_for_good(world: &World<'_>, node: usize) -> bool {
     !world.servers().is_running(node) && !world.core().will_start(node)
 }
 
-/// Waits a while for servers without a `ready` command to open additional ports. Returns whether any did, which shows
-/// that it was not ready before. For example, RabbitMQ listens for its peers long before it listens for clients.
+/// Waits a while for servers without a `ready` command to open additional ports. Returns true if one did, which shows
+/// that this server was still starting. For example, RabbitMQ listens for its peers long before it listens for clients.
 fn wait_for_new_ports(world: &mut World<'_>) -> Result<bool, Stop> {
     let system = world.system();
     let deadline_ns = world.deadline_after(system.limits.recovery.min(NEW_PORTS_TIMEOUT));
@@ -261,6 +277,7 @@ fn wait_for_new_ports(world: &mut World<'_>) -> Result<bool, Stop> {
         for node in world.machines().nodes().filter(|node| system.nodes[*node].ready.is_none()) {
             has_new_ports |= world.note_new_ports(node);
         }
+        // Once ports have appeared, stop at the first interval without a new one.
         if has_new_ports {
             has_found_ports = true;
         } else if has_found_ports {
@@ -275,7 +292,7 @@ fn wait_for_new_ports(world: &mut World<'_>) -> Result<bool, Stop> {
 fn require_release_directories(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     for directory in world.system().paths.directories() {
         let environment = vec![("FOLDER".to_owned(), directory.clone())];
-        let program = Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, "") };
+        let program = Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, NO_INPUT) };
         if world.run_command(node, &program, SETUP_TIMEOUT)?.is_err() {
             let remedy = "install the release there, in a place that all users can read, such as /opt";
             return fail("commands", format!("the machines do not see the folder {directory}; {remedy}"));
@@ -284,8 +301,8 @@ fn require_release_directories(world: &mut World<'_>, node: usize) -> Result<(),
     Ok(())
 }
 
-/// Waits until a server is ready after its first start. If it is not by `deadline_ns`, the run stops, normally without
-/// a verdict, because no fault has occurred yet.
+/// Waits until a server is ready after its first start. If it is not ready by `deadline_ns`, the run stops. It normally
+/// has no verdict then, because no fault has occurred yet.
 fn require_initial_readiness(world: &mut World<'_>, node: usize, deadline_ns: u64) -> Result<(), Stop> {
     let Err(reason) = wait_until_ready(world, node, deadline_ns)? else { return Ok(()) };
     report_crash_after_ready(world)?;
@@ -306,7 +323,8 @@ fn require_initial_readiness(world: &mut World<'_>, node: usize, deadline_ns: u6
 fn report_crash_after_ready(world: &mut World<'_>) -> Result<(), Stop> {
     let crashed = world.machines().nodes().find(|node| world.servers().has_crashed_when_ready(*node));
     let Some(node) = crashed else { return Ok(()) };
-    // The server may be refusing to run as root. Reenact then repeats the run as an ordinary user, and that decides.
+    // The server may be refusing to run as root. Reenact then repeats the run as an ordinary user, and uses that run's
+    // verdict.
     if world.logs().has_root_complaint() {
         return Ok(());
     }
@@ -314,8 +332,9 @@ fn report_crash_after_ready(world: &mut World<'_>) -> Result<(), Stop> {
     Err(Stop::Violated)
 }
 
-/// Prepares a node's disk for its server: installs the result of `once`, writes the `files` table, runs the `setup`
-/// command, and makes all of that durable.
+/// Prepares a node's disk for its server: installs the result of its `once` command, writes its `files` table, runs its
+/// `setup` command, and makes all of that durable. The inner error says which of these failed, while the outer one
+/// stops the run.
 pub fn prepare_node(world: &mut World<'_>, disks: &PreparedDisks, node: usize) -> Result<Result<(), SetupError>, Stop> {
     let config = &world.system().nodes[node];
     world.copy_prepared_disk(disks, node)?;
@@ -342,19 +361,20 @@ pub fn prepare_node(world: &mut World<'_>, disks: &PreparedDisks, node: usize) -
     Ok(Ok(()))
 }
 
-/// Makes `user` the owner of the root directory of a machine's disk, unless that user is root.
+/// Makes `user` the owner of the root directory of a machine's disk, unless that user is root. The inner error is the
+/// failure of `chown`.
 fn chown_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Result<(), SetupError>, Stop> {
     if user == ROOT_UID {
         return Ok(Ok(()));
     }
-    let program = Program::shell(&format!("chown {user}:{user} ."), "");
+    let program = Program::shell(&format!("chown {user}:{user} ."), NO_INPUT);
     let id = world.spawn_as(host, ROOT_UID, Owner::Harness, &program)?;
     let result = world.wait_for_command(id, SETUP_TIMEOUT)?;
     Ok(result.map(drop).map_err(SetupError::ChownDisk))
 }
 
 /// Polls a node's server until it is ready. It gives up at `deadline_ns`, or if the server has exited and will not
-/// restart.
+/// restart. The inner error then says why it is not ready.
 pub fn wait_until_ready(
     world: &mut World<'_>,
     node: usize,
@@ -364,7 +384,7 @@ pub fn wait_until_ready(
 }
 
 /// Polls a node's server until it is ready. It gives up at `deadline_ns`, when `should_abort` returns true, or if the
-/// server has exited and will not restart.
+/// server has exited and will not restart. The inner error then says why it is not ready.
 pub fn wait_until_ready_or_abort(
     world: &mut World<'_>,
     node: usize,
@@ -382,7 +402,8 @@ pub fn wait_until_ready_or_abort(
 }
 
 /// Checks once whether a node's server is ready. It runs the node's `ready` command if there is one and the server is
-/// running, which advances simulated time. Otherwise, it checks the server's ports.
+/// running, which advances simulated time. Otherwise, it checks the server's ports. The inner error says why it is not
+/// ready.
 pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Result<(), NotReady>, Stop> {
     let command = match &world.system().nodes[node].ready {
         Some(command) if world.servers().is_running(node) => command,
@@ -393,7 +414,7 @@ pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Result<(), NotR
     Ok(result.map(drop).map_err(|source| NotReady::CommandFailed { command: display_line(command), source }))
 }
 
-/// Checks once whether the server of every node in the system is ready. It stops at the first one that is not.
+/// Checks once whether the servers of all current members are ready. Returns false at the first one that is not.
 pub fn are_all_ready(world: &mut World<'_>) -> Result<bool, Stop> {
     for node in world.machines().members() {
         if check_ready(world, node)?.is_err() {

@@ -1,4 +1,4 @@
-//! Ends the fault phase early if a procedure is stuck although no fault explains it.
+//! Ends the fault phase early if an admin procedure is stuck although no fault explains it.
 //!
 //! The plan's later steps wait for the procedure, so the rest of the phase would test nothing. The stuck step still has
 //! the full `recovery` timeout after the faults, so this does not change the verdict about it.
@@ -11,8 +11,8 @@ use crate::{
     spec::knobs,
 };
 
-/// Ends the fault phase if one procedure step keeps failing without any fault for as long as the plan's `patience` knob
-/// allows.
+/// Ends the fault phase early if one step of an admin procedure keeps failing although no fault explains it. The plan's
+/// `patience` knob says how long that may go on.
 pub struct StuckDetector {
     /// The number of faults that had taken effect at `calm_since_ns`.
     seen_faults: u64,
@@ -25,8 +25,9 @@ impl StuckDetector {
         Self { seen_faults: world.faults().injected_count(), calm_since_ns: world.now_ns() }
     }
 
-    /// Handles a failed attempt of the step. The timer restarts if a fault is active or new, or if a server is waiting
-    /// for a restart. If the timer has expired, the fault phase ends.
+    /// Handles a failed attempt of the procedure's step, and ends the fault phase if the `patience` time has passed
+    /// since `calm_since_ns`. That time starts over if a fault is active or new, or if a server is waiting for a
+    /// restart.
     pub fn on_failed_attempt(&mut self, world: &mut World<'_>) {
         let has_pending_restart = world.core().tasks().any(|(_, task)| matches!(task, Task::StartServer(_)));
         if has_pending_restart || world.faults().any_active() || world.faults().injected_count() != self.seen_faults {

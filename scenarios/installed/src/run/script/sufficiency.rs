@@ -28,7 +28,8 @@ pub fn require_sufficient_testing(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Stops the run as `unarmed` if nearly all calls of some client function failed while no fault was active.
+/// Stops the run as `unarmed` (neither a pass nor a violation) if nearly all calls of some client function failed while
+/// no fault was active.
 fn require_successful_operations(world: &World<'_>) -> Result<(), Stop> {
     for (function, counts) in world.clients().counts() {
         let OperationCounts { begun_while_healthy: attempted, succeeded_while_healthy: succeeded, .. } = *counts;
@@ -49,8 +50,8 @@ pub fn fail_as_unarmed(detail: String) -> Result<(), Stop> {
     Err(Stop::Failed(Failure { class: Class::Unarmed, check: "operations-succeed", detail }))
 }
 
-/// Records what this run could not check, regardless of its workloads: for example, the data if there is no client, or
-/// alarms if a server logged nothing.
+/// Records, for the summary, what this run could not check, regardless of its workloads. For example, it cannot check
+/// the data without a client, or match the `alarms` patterns if a server logged nothing.
 fn record_gaps(world: &mut World<'_>) {
     if !world.statuses().any(|status| status.has_checks) {
         world.record_gap(CoverageGap::NoClient);
@@ -59,7 +60,8 @@ fn record_gaps(world: &mut World<'_>) {
         world.record_gap(CoverageGap::NoFaults);
     }
 
-    // For clients that take their operations from the run, `Stage::LastCalls` has already covered these functions.
+    // List the functions that stopped working. For clients that take their operations from the run, `Stage::LastCalls`
+    // has already covered them.
     let failing_functions: Vec<_> = world
         .clients()
         .successes()

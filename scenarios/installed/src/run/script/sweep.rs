@@ -22,14 +22,17 @@ use crate::{
     spec::terms::CoverageGap,
 };
 
-/// The delay between restarting the servers at a crash point and the first check of their data.
+/// The delay between restarting the servers after one of the power losses that a `sweep` step tests, and the first
+/// check of their data.
 const FIRST_CHECK_DELAY: Nanos = Nanos::millis(100);
 
-/// The limit up to which the delay between two checks of a crash point's data doubles.
+/// The limit up to which the delay between two checks of the data doubles, after one of the power losses that a `sweep`
+/// step tests.
 const CHECK_DELAY_MAX: Nanos = Nanos::secs(2);
 
-/// Tests a power loss at every crash point that the plan's `sweep` steps chose. Returns the first one from which the
-/// system does not recover. Call this only after the run's other checks have passed, because it replaces the disks.
+/// Tests a power loss at every crash point that the plan's `sweep` steps chose. Returns the first power loss from which
+/// the system does not recover, or `None` if it survives them all. Call this only after the run's other checks have
+/// passed, because it replaces the disks.
 pub fn check_all(world: &mut World<'_>) -> Result<Option<SweptPowerLoss>, Stop> {
     let sweeps = world.take_sweeps();
     if !sweeps.is_empty() {

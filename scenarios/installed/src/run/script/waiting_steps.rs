@@ -1,9 +1,8 @@
-//! The plan steps that make the operator wait: `check`, `work` and `idle`. A step that follows one of them is timed
-//! from its end.
+//! The plan steps that take time without injecting a fault: `check`, `work` and `idle`. A step that follows one of them
+//! is timed from its end.
 //!
 //! A `check` step reports only data that replication lag cannot explain. If the nodes merely disagree, it keeps the
-//! clients paused, because new writes would hide the difference. The final checks then decide, so the step needs no
-//! rule of its own.
+//! clients paused, because new writes would hide the difference. The final checks report a difference that remains.
 
 use harness::plan::{Nanos, When};
 
@@ -14,7 +13,7 @@ use crate::{
         core::{Core, NoEffect, Phase, Stop, Task},
         parts::{invariants::are_due_at_check, pairs::Activity},
         world::{
-            World,
+            WHOLE_SYSTEM, World,
             data::{Agreement, ComparisonPurpose, PendingComparisons},
             steps::begin_step,
             workload::Stage,
@@ -40,7 +39,8 @@ const RESTART_WAIT_MAX: Nanos = Nanos::secs(1);
 /// The longest time that a `work` step waits for writes, if no write has succeeded in this run so far.
 const WORK_TIMEOUT_WITHOUT_WRITES: Nanos = Nanos::secs(2);
 
-/// In a plan with overtime, one `work` step waits for writes for at most the fault phase divided by this number.
+/// If the plan may outlast the system file's `time` (the `overtime` knob), one `work` step waits for writes for at most
+/// the length of the fault phase divided by this number.
 const WORK_TIMEOUT_DIVISOR: u64 = 8;
 
 /// A callback that executes the `admin` step at the given position in the plan.
@@ -60,7 +60,8 @@ pub fn execute(world: &mut World<'_>, position: usize, admin: &AdminCallbacks<'_
     let outcome = match world.plan().steps[position].action {
         Action::Check { lasting } => {
             let outcome = execute_check(world, lasting, are_due_at_check(world.core(), position))?;
-            // Retry now, because the next restart may clean up whatever the failed system call left behind.
+            // Retry the failed admin commands now, because the next restart may clean up whatever the failed system
+            // call left behind.
             if outcome.is_ok() && has_failed_call_since_last_check(world.core()) {
                 (admin.retry_failed)(world)?;
             }
@@ -112,7 +113,7 @@ fn execute_work(
     })?;
     limiter.resume_clients(world);
 
-    // In a generated plan, which has overtime, one step must not use up the time of all the others.
+    // In a generated plan, which sets the `overtime` knob, one step must not use up the time of all the others.
     if world.plan().knobs.get(knobs::OVERTIME) > Nanos::ZERO {
         timeout = timeout.min(Nanos(world.core().fault_phase_length().0 / WORK_TIMEOUT_DIVISOR));
     }
@@ -144,7 +145,7 @@ fn has_steps_in_progress(world: &mut World<'_>) -> bool {
 }
 
 /// Runs the simulation until `is_done` returns true, `deadline_ns` passes, or the fault phase ends. Meanwhile, it
-/// executes each `admin` step as soon as that is due, ahead of other steps in the operator's queue.
+/// executes each `admin` step as soon as it is due, ahead of other queued steps such as `check`.
 fn poll_with_admin_steps(
     world: &mut World<'_>,
     deadline_ns: u64,
@@ -165,7 +166,7 @@ fn poll_with_admin_steps(
     Ok(())
 }
 
-/// Returns the plan position of the first `admin` step in the operator's queue.
+/// Returns the plan position of the first `admin` step that is due and waiting to be executed.
 fn first_queued_admin_step(world: &World<'_>) -> Option<usize> {
     let steps = &world.plan().steps;
     world.operator().queued().find(|position| matches!(steps[*position].action, Action::Admin { .. }))
@@ -177,8 +178,8 @@ fn successful_writes(world: &World<'_>) -> u64 {
     world.clients().counts().iter().filter(|(function, _)| function.is_write).map(|(_, counts)| counts.succeeded).sum()
 }
 
-/// Executes an `idle` step: runs the system for `duration` without invariant queries, and without client operations as
-/// far as the run controls them.
+/// Executes an `idle` step: runs the system for `duration` without invariant queries or client operations. Clients that
+/// choose their own operations keep running.
 fn execute_idle(world: &mut World<'_>, duration: Nanos) -> Result<(), Stop> {
     world.note_activity(Activity::Idle);
     world.run_stage(Stage::Interrupt)?;
@@ -193,15 +194,15 @@ fn execute_idle(world: &mut World<'_>, duration: Nanos) -> Result<(), Stop> {
     world.run_stage(Stage::Resume)
 }
 
-/// Pauses or resumes the client machines for the current step. The operator remembers this, so that the end of a timed
-/// pause does not resume them too early.
+/// Pauses or resumes the client machines for the current `check` or `idle` step. This is remembered, so that the end of
+/// a pause from the `quiet` knob does not resume them too early.
 fn keep_clients_paused(world: &mut World<'_>, are_paused: bool) {
     world.operator_mut().set_keeps_clients_paused(are_paused);
     world.set_clients_paused(are_paused);
 }
 
-/// Executes a `check` step: pauses the clients until all nodes return the correct data, and satisfy the invariants if
-/// `include_invariants` is set. The inner error says why the check was skipped or did not finish.
+/// Executes a `check` step: pauses the clients until all nodes return the correct data. With `include_invariants`, they
+/// must also satisfy the invariants. The inner error says why the check was skipped or did not finish.
 fn execute_check(
     world: &mut World<'_>,
     timeout: Option<Nanos>,
@@ -273,7 +274,8 @@ enum CheckAttempt {
 }
 
 /// Repeats the comparison of a `check` step with exponential backoff, until all nodes are consistent. It gives up at
-/// `deadline_ns`, when a new fault invalidates the comparison, or when the fault phase ends.
+/// `deadline_ns`, when a new fault invalidates the comparison, or when the fault phase ends. The inner error says why
+/// it gave up.
 fn retry_until_consistent(
     world: &mut World<'_>,
     deadline_ns: u64,
@@ -293,7 +295,7 @@ fn retry_until_consistent(
         match attempt_check(world, &mut comparisons, invariants, &is_undisturbed)? {
             CheckAttempt::Consistent if is_undisturbed(world) => {
                 if has_anything_to_check {
-                    world.record_fact(0, Fact::Checked {});
+                    world.record_fact(WHOLE_SYSTEM, Fact::Checked {});
                 }
                 return Ok(Ok(()));
             }
@@ -321,7 +323,7 @@ fn are_all_listening(world: &mut World<'_>) -> bool {
 }
 
 /// Ends the fault phase now if it was extended beyond the system file's `time`. A `check` step that cannot succeed
-/// would otherwise wait through minutes of overtime.
+/// would otherwise wait through minutes of that extra time.
 fn end_extended_fault_phase(world: &mut World<'_>) {
     if world.core().fault_phase_length() > world.system().limits.time && world.phase() == Phase::Work {
         world.end_fault_phase_early();
@@ -329,7 +331,8 @@ fn end_extended_fault_phase(world: &mut World<'_>) {
 }
 
 /// Checks once whether all servers are ready, return the correct data, and satisfy `invariants`. Data that an earlier
-/// attempt found correct is not read again.
+/// attempt found correct is not read again. `is_undisturbed` returns false once a new fault or the end of the fault
+/// phase invalidates the attempt.
 fn attempt_check(
     world: &mut World<'_>,
     comparisons: &mut PendingComparisons,

@@ -8,14 +8,14 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `state` | tracks the client processes, sends them orders, and records their operations |
+//! | `state` | tracks the client processes, sends them operations, and records their operations |
 //! | `event_line` | parses the JSON lines in which clients report operations |
 //! | `bursts` | generates the random operations |
 //! | `programs` | builds the client programs |
 //! | `requests` | performs single operations for the run itself |
 //! | `trial` | checks that each operation succeeds before the first fault |
 //! | `contents` | reads all keys from each machine, and compares the replicas |
-//! | `comparison` | does that for a `check` step or a sweep |
+//! | `comparison` | does that for a `check` step or a `sweep` step |
 //! | `recovery` | waits for the clients after the faults, makes the final reads, and runs `verify` |
 //! | `last_write` | checks that the system accepts a write after the faults |
 //! | `read_back` | checks that a client can find each key of a sharded system |
@@ -50,7 +50,7 @@ use crate::{
         core::{CommandError, Stop},
         parts::programs::ClientId,
         world::{
-            World,
+            WHOLE_SYSTEM, World,
             data::{Comparison, ComparisonPurpose, DataAccess},
             workload::{Notification, OutputLine, Stage, Status, Workload, WorkloadStates},
         },
@@ -160,9 +160,9 @@ impl Workload for KeysWorkload {
         state.handle_exit(context.core, context.clients, context.programs.client_position(program), status)
     }
 
-    fn on_notification(&self, world: &mut World<'_>, happening: Notification<'_>) {
+    fn on_notification(&self, world: &mut World<'_>, notification: Notification<'_>) {
         // A client that does its own checks may exit before the first step. It then cannot see the effect of any fault.
-        if matches!(happening, Notification::FirstStep)
+        if matches!(notification, Notification::FirstStep)
             && key_clients(world).have_all_exited_without_operations(world.clients())
             && world.system().client.verify.is_none()
         {
@@ -181,12 +181,13 @@ impl Workload for KeysWorkload {
 }
 
 impl DataAccess for KeysWorkload {
+    /// Runs the user's `dump` command for the node, and returns whether it succeeds. True if there is no such command.
     fn probe(&self, world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
         Ok(!self.has_dump(world) || contents::run_dump(world, node)?.is_ok())
     }
 
-    fn comparison(&self, world: &World<'_>, occasion: ComparisonPurpose) -> Option<Box<dyn Comparison>> {
-        comparison::begin(world, occasion)
+    fn comparison(&self, world: &World<'_>, purpose: ComparisonPurpose) -> Option<Box<dyn Comparison>> {
+        comparison::begin(world, purpose)
     }
 
     fn has_dump(&self, world: &World<'_>) -> bool {
@@ -200,6 +201,8 @@ impl DataAccess for KeysWorkload {
         }
     }
 
+    /// Lists the procedure's effect on the keys as not checked if no keys are known that must survive it. With
+    /// `linearizable = true`, it also ends the history at the loss.
     fn excuse_loss(&self, world: &mut World<'_>, table: &str, kept: &RetainedData) -> Result<(), Stop> {
         if kept.keys.is_none() && self.has_program {
             world.record_gap(CoverageGap::KeptWithoutDump.with(&[table]));
@@ -208,18 +211,19 @@ impl DataAccess for KeysWorkload {
             world.record_gap(CoverageGap::KeptNothing.with(&[table]));
         }
         if world.system().client.is_linearizable {
-            world.record_fact(0, Fact::HistoryEnded {});
+            world.record_fact(WHOLE_SYSTEM, Fact::HistoryEnded {});
         }
         Ok(())
     }
 }
 
-/// Returns the state of the key-value workload, which the world stores.
+/// Returns the state of the key-value workload: its client processes, and the generator of their operations.
 fn key_clients<'w>(world: &'w World<'_>) -> &'w KeyClients {
     world.state()
 }
 
-/// Returns the state of the key-value workload for modification.
+/// Returns the state of the key-value workload (its client processes and their generator of operations) for
+/// modification.
 fn key_clients_mut<'w>(world: &'w mut World<'_>) -> &'w mut KeyClients {
     world.state_mut()
 }

@@ -103,11 +103,11 @@ impl Workload for OperationsWorkload {
         }
     }
 
-    fn on_notification(&self, world: &mut World<'_>, happening: Notification<'_>) {
+    fn on_notification(&self, world: &mut World<'_>, notification: Notification<'_>) {
         let (tracker, context) = world.state_with_context::<StateTracker>();
-        match happening {
+        match notification {
             Notification::Admin(admin) => tracker.record_admin_start(context.core, admin),
-            // Shards are compared as a whole, which must keep its lines whichever shard loses its disk.
+            // The lines of all shards are compared together, and must survive even if one shard loses its disk.
             Notification::EmptyDisk(node) if context.core.system.nodes[node].stores != StoredData::Part => {
                 tracker.record_wiped_disk(node)
             }
@@ -121,29 +121,32 @@ impl Workload for OperationsWorkload {
     }
 }
 
-/// Takes the result of a control run that executed the operation of a `begin` step without faults: the output of the
-/// `survives` invariants after that operation. Returns `None` for any other run, or if the control did not get that
-/// far.
+/// Takes the output of the `survives` invariants after the operation of a `begin` step, if this is a control run that
+/// executed that operation without faults. The real run later compares with that output. Returns `None` for any other
+/// run, or if the control run did not get that far.
 pub fn take_control_result(world: &mut World<'_>) -> Option<StateOutputs> {
+    // Return early if the run does not have this workload.
     world.find_state::<StateTracker>()?;
     let expected_state = tracker_mut(world).expected_state();
     expected_state.after_operation.remove(&expected_state.control_step?)
 }
 
-/// Lists the kinds of state lines that the run compared across a fault or between replicas, as pairs of an invariant's
-/// name and a kind. The kind of a line is its first word.
+/// Lists the kinds of lines in the output of `survives` invariants that the run compared across a fault or between
+/// replicas. Each entry is an invariant's name and a kind, which is the first word of a line.
 pub fn compared_line_kinds(world: &World<'_>) -> Vec<(String, String)> {
     let Some(tracker) = world.find_state::<StateTracker>() else { return Vec::new() };
     let states = &world.system().operator.states;
     tracker.compared_kinds().iter().map(|(index, kind)| (states[*index].invariant.name.clone(), kind.clone())).collect()
 }
 
-/// Returns the state of the `operations` workload, which the world stores.
+/// Returns the state of the `operations` workload: the lines that the `survives` invariants must print next, and what
+/// the run has tested.
 fn tracker<'w>(world: &'w World<'_>) -> &'w StateTracker {
     world.state()
 }
 
-/// Returns the state of the `operations` workload for modification.
+/// Returns the state of the `operations` workload, which tracks the output of the `survives` invariants, for
+/// modification.
 fn tracker_mut<'w>(world: &'w mut World<'_>) -> &'w mut StateTracker {
     world.state_mut()
 }

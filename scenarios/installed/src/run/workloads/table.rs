@@ -5,7 +5,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `state` | tracks the workers, sends them orders, and records their operations |
+//! | `state` | tracks the workers, sends them operations, and records their operations |
 //! | `rounds` | generates the random operations |
 //! | `requests` | starts and stops workers, and makes single calls for the run itself |
 //! | `trial` | checks that each function succeeds before the first fault |
@@ -93,7 +93,7 @@ impl Workload for TableWorkload {
                 let (pool, mut context) = world.state_with_context::<WorkerPool>();
                 pool.resume(&mut context)?;
             }
-            // The workers are killed, because a paused one would break the rules of its lease or its queue.
+            // The workers are killed, because a paused worker would break the rules of its lease or its queue.
             Stage::Interrupt => requests::kill_all_workers(world),
             Stage::Healed => final_reads::finish_random_operations(world)?,
             Stage::FinalReads => {
@@ -147,7 +147,8 @@ impl Workload for TableWorkload {
     }
 }
 
-/// Returns the state of the table workload, which the world stores. Panics if the run uses no `[workload.KIND]` table.
+/// Returns the worker processes and other state of the run's `[workload.KIND]` table. Panics if the run uses no such
+/// table.
 fn pool<'w>(world: &'w mut World<'_>) -> &'w mut WorkerPool {
     world.state_mut()
 }

@@ -43,11 +43,12 @@ use crate::{
     },
 };
 
-/// The longest simulated time that the run waits for a template's `first_`, `eventually_` or `finally_` command, or for
-/// its singleton driver after the faults.
+/// The longest simulated time that the run waits for a `first_`, `eventually_` or `finally_` command of an Antithesis
+/// test template, or for its `singleton_driver_` command after the faults.
 const COMMAND_TIMEOUT: Nanos = Nanos::secs(600);
 
-/// Registers the template workload for every system file that has servers, because any image may contain a template.
+/// Registers the template workload for every system file that has servers, because any image may contain an Antithesis
+/// test template.
 pub(super) const KIND: WorkloadKind =
     WorkloadKind { table: None, parse: |system, _| include_if(system.has_servers(), TemplateWorkload) };
 
@@ -59,8 +60,8 @@ const NAME: &str = "template";
 #[derive(Debug)]
 struct TemplateWorkload;
 
-/// The system file does not show whether an image contains a template, so this declares no clients and no obligations.
-/// A run that finds a template declares them itself.
+/// The system file does not show whether an image contains a template, so this declares no clients, and nothing that
+/// runs must exercise. A run that finds a template declares its commands itself.
 impl Declared for TemplateWorkload {
     fn name(&self) -> &'static str {
         NAME
@@ -115,8 +116,8 @@ impl Workload for TemplateWorkload {
         runner.start_next_batch(&mut context)
     }
 
-    fn on_notification(&self, world: &mut World<'_>, happening: Notification<'_>) {
-        if matches!(happening, Notification::Fault) {
+    fn on_notification(&self, world: &mut World<'_>, notification: Notification<'_>) {
+        if matches!(notification, Notification::Fault) {
             let is_testing =
                 world.find_state::<TemplateRunner>().is_some_and(|runner| !runner.has_single_test_finished());
             world.note_test_activity(is_testing);
@@ -126,7 +127,8 @@ impl Workload for TemplateWorkload {
     fn evidence(&self, world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u64)> {
         if is_complete_run && let Some(runner) = world.find_state::<TemplateRunner>() {
             let is_single_test = runner.is_single_test();
-            // This has no effect if some command finished after the steps began, because that met the obligation.
+            // Record that no command finished in time. If one did after the steps began, the obligation is already met,
+            // and this has no effect.
             world
                 .obligations()
                 .set_status(ObligationKind::Template.named(""), Against(UnmetReason::NoEndInTime.into()));
@@ -138,8 +140,9 @@ impl Workload for TemplateWorkload {
     }
 }
 
-/// Chooses one of the machines' templates, if there are any. It then waits at most the recovery time for a program to
-/// send `antithesis_setup`, and runs one of the template's `first_` commands.
+/// Chooses one of the Antithesis test templates (directories of test commands) in the machines' images, if there are
+/// any. It then waits at most the `recovery` timeout for a program to send `antithesis_setup`, and runs one of the
+/// template's `first_` commands.
 fn set_up_template(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(chosen) = TemplateRunner::for_random_template(&mut world.workload_context())? else { return Ok(()) };
     world.add_state(chosen);
@@ -161,8 +164,9 @@ fn set_up_template(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Ends the template's commands after the faults, and then runs one of its `eventually_` or `finally_` commands, if it
-/// has any. A `finally_` command may only run if all earlier commands exited by themselves.
+/// Ends the running commands of the Antithesis test template after the faults, and then runs one of its `eventually_`
+/// or `finally_` commands, if it has any. A `finally_` command may only run if all earlier commands exited by
+/// themselves.
 fn finish_template(world: &mut World<'_>) -> Result<(), Stop> {
     // A singleton driver is a whole test, which has no result until it exits.
     if runner(world).is_singleton_running() {
@@ -189,18 +193,19 @@ fn finish_template(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Returns the state of the template workload, which the world stores. Panics if the run found no template.
+/// Returns the state that tracks the commands of the run's Antithesis test template. Panics if the run found no
+/// template.
 fn runner<'w>(world: &'w mut World<'_>) -> &'w mut TemplateRunner {
     world.state_mut()
 }
 
-/// Whether none of the template's commands is running.
+/// Whether none of the commands of the run's Antithesis test template is running.
 fn have_all_commands_exited(world: &World<'_>) -> bool {
     !world.state::<TemplateRunner>().is_any_running()
 }
 
-/// Runs a template command while no other one is running, and waits for it. If it fails or exceeds
-/// [`COMMAND_TIMEOUT`], that is a violation.
+/// Runs a command of the Antithesis test template while no other one is running, and waits for it. If it fails or
+/// exceeds [`COMMAND_TIMEOUT`], that is a violation.
 fn run_to_completion(world: &mut World<'_>, command: TemplateCommand) -> Result<(), Stop> {
     if !world.servers().is_running(command.node) {
         return fail_exited_machine(world.core(), command.node, &command.name);

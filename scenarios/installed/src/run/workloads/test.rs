@@ -53,7 +53,7 @@ pub(super) const KIND: WorkloadKind =
 const NAME: &str = "test";
 
 /// The result of preparing the user's test on the host, before the run: the commands that run it, or the reason why it
-/// does not compile. The run's job passes it to this workload among the initial states.
+/// does not compile. The run receives it in its initial [`WorkloadStates`].
 pub struct CompiledTest(pub Result<TestCommands, CompileError>);
 
 /// The workload that runs the user's own test command from `[test]`. Its state during a run is a [`TestRun`].
@@ -85,7 +85,8 @@ impl Workload for TestWorkload {
     }
 
     fn configure_cluster(&self, system: &SystemFile, cluster: &mut Cluster) {
-        // Tests get this fix of the simulated kernel whichever kernel version their plan asks for.
+        // With this fix of the simulated kernel, `epoll_ctl` wakes waiting threads. Tests always get it, whichever
+        // kernel version their plan asks for.
         cluster.wake_at_epoll_ctl();
         // Otherwise a connection reset may overtake the last bytes. That is acceptable among faults, but it would make
         // a correct test look flaky.
@@ -97,6 +98,7 @@ impl Workload for TestWorkload {
 
     fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         match stage {
+            // Without servers, the test runs on the first machine.
             Stage::StandaloneTest => run_test(world, 0),
             Stage::AtRest => run_test_after_faults(world),
             _ => Ok(()),
@@ -116,8 +118,8 @@ impl Workload for TestWorkload {
         Ok(true)
     }
 
-    fn on_notification(&self, world: &mut World<'_>, happening: Notification<'_>) {
-        if let Notification::MissingCall { host, call } = happening {
+    fn on_notification(&self, world: &mut World<'_>, notification: Notification<'_>) {
+        if let Notification::MissingCall { host, call } = notification {
             world.state_mut::<TestRun>().record_unsupported_call(host, call);
         }
     }
@@ -218,7 +220,8 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
     let mut running: Vec<ProgramId> = Vec::new();
     // The timeout counts from the start of the first programs.
     let mut deadline_ns = None;
-    // Saved plans whose table does not use the runner's results must still end at their recorded time.
+    // Do not extend the deadline for a `[test]` table that guesses its results from the output. Saved plans with such a
+    // table must still end at their recorded time.
     let mut may_extend_deadline = world.state::<TestRun>().uses_runner_results() && !world.system().has_servers();
 
     loop {
@@ -245,7 +248,8 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
     }
 }
 
-/// The sum of all delays after system calls, and all stalls before instructions, that the run has injected so far.
+/// The sum of all delays after system calls, and all stalls before instructions, that the run has injected so far. A
+/// test that times out receives this much extra time.
 fn total_injected_delay(world: &mut World<'_>) -> Nanos {
     let stalled_ns = world.cluster().stall_totals().total_ns;
     Nanos(world.delays().total_ns().saturating_add(stalled_ns))

@@ -1,8 +1,8 @@
 //! Accessors for the private fields of [`World`].
 //!
 //! The script and the workloads can read the core and the parts, but change them only through `actions`, `phases` and
-//! `records`. The exceptions are the cluster, the obligation tracker, and the operator, whose steps the script
-//! executes.
+//! `records`. The exceptions are the cluster, the obligation tracker (which records what the run exercised), and the
+//! operator (the queue of plan steps that the script executes).
 
 use harness::{
     Plan,
@@ -46,16 +46,18 @@ impl<'a> World<'a> {
         &self.core.machines
     }
 
+    /// The event recorder, which passes each event to the checkers and to the plan steps that wait for it.
     pub fn recorder(&self) -> &EventRecorder<Installed> {
         &self.core.recorder
     }
 
+    /// The simulator itself: the machines with their processes and disks, and the network between them.
     pub fn cluster(&mut self) -> &mut Cluster {
         &mut self.core.cluster
     }
 
     /// Tracks which obligations this run has met. An obligation is something in the system file, such as an admin
-    /// table, that at least one run must exercise.
+    /// command or an invariant, that at least one run must exercise before a pass counts.
     pub fn obligations(&mut self) -> &mut ObligationTracker {
         &mut self.core.obligations
     }
@@ -79,6 +81,7 @@ impl<'a> World<'a> {
         self.core.deadline_after(duration)
     }
 
+    /// Returns the hostname of the simulated machine with this index, such as `db-1`.
     pub fn machine_name(&self, host: usize) -> String {
         self.core.machine_name(host)
     }
@@ -96,14 +99,17 @@ impl<'a> World<'a> {
 
 /// The parts.
 impl World<'_> {
+    /// Every program that the run started, with its owner, output and exit status.
     pub fn programs(&self) -> &Programs {
         &self.programs
     }
 
+    /// The machines' logs, which consist of their programs' output and their log files.
     pub fn logs(&self) -> &Logs {
         &self.logs
     }
 
+    /// The faults that are active, and counts of those that were injected so far.
     pub fn faults(&self) -> &Faults {
         &self.faults
     }
@@ -123,10 +129,12 @@ impl World<'_> {
         &self.sweep
     }
 
+    /// The state of each node's server, such as whether it is running or ready.
     pub fn servers(&self) -> &Servers {
         &self.servers
     }
 
+    /// The client processes of all workloads, and counts of their operations.
     pub fn clients(&self) -> &Clients {
         &self.clients
     }
@@ -141,11 +149,13 @@ impl World<'_> {
         &self.assertions
     }
 
-    /// The state of the simulated operator: its queue of plan steps, and its running admin commands.
+    /// The state of the simulated human operator: the queue of plan steps that take time, such as `admin` and `check`,
+    /// and the running admin commands.
     pub fn operator(&self) -> &Operator {
         &self.operator
     }
 
+    /// Gives mutable access to the queue of plan steps that take time, and to the running admin commands.
     pub fn operator_mut(&mut self) -> &mut Operator {
         &mut self.operator
     }

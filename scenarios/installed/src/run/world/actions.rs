@@ -63,8 +63,8 @@ impl World<'_> {
         self.servers.ask_to_stop(&mut self.core, &mut self.programs, node, downtime)
     }
 
-    /// Sets whether a procedure keeps a node's server down. While it does, nothing starts that server, not even the end
-    /// of a fault.
+    /// Sets whether an admin procedure, such as a restore, keeps a node's server down. While `is_held` is set, nothing
+    /// starts that server, not even the end of a fault.
     pub fn set_held_down(&mut self, node: usize, is_held: bool) {
         self.servers.set_held_down(node, is_held);
     }
@@ -74,19 +74,22 @@ impl World<'_> {
         self.servers.choose_release(node, is_upgraded);
     }
 
-    /// Marks that a procedure is waiting for a node's server to become ready. Each start during that wait receives
-    /// `variables` in its environment. `None` ends the wait.
+    /// Marks that an admin procedure is waiting for a node's server to become ready. Each start during that wait
+    /// receives `variables` in its environment. `None` ends the wait.
     pub fn set_awaited_start(&mut self, node: usize, variables: Option<Variables>) {
         self.servers.set_awaited_start(node, variables);
     }
 
-    /// Powers off a spare machine. It stays off until a procedure starts it.
+    /// Powers off a spare machine (one that is not part of the system at first). It stays off until an admin procedure
+    /// starts it.
     pub fn power_off_spare(&mut self, node: usize) -> Result<(), Stop> {
-        self.servers.cut_power(&mut self.core, node, (DiskModel::Kill, 0))?;
+        // `DiskModel::Kill` keeps all unsynced writes, so there is no choice of which ones survive.
+        let survivor_choice = 0;
+        self.servers.cut_power(&mut self.core, node, (DiskModel::Kill, survivor_choice))?;
         Ok(())
     }
 
-    /// Removes a node and its disk from the system, for a procedure's `lose` step.
+    /// Removes a node and its disk from the system, for an admin procedure's `lose` step.
     pub fn lose_node(&mut self, node: usize) -> Result<(), Stop> {
         self.servers.lose_node(&mut self.core, node)
     }
@@ -103,7 +106,8 @@ impl World<'_> {
         node: usize,
         replace: impl FnOnce(&mut Cluster) -> Result<(), MachineError>,
     ) -> Result<(), Stop> {
-        self.logs.read_files(&mut self.core, node, true)?;
+        let includes_partial_lines = true;
+        self.logs.read_files(&mut self.core, node, includes_partial_lines)?;
         replace(&mut self.core.cluster)?;
         self.logs.reopen_files(&self.core, node);
         Ok(())
@@ -118,8 +122,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Installs the disk that a node's `once` command prepared, and replays the lines that the command sent through an
-    /// assertion SDK. Does nothing for a node without `once`.
+    /// Installs the disk that a node's `once` command prepared before the run, and replays the lines that the command
+    /// sent through an assertion SDK. Does nothing for a node without `once`.
     pub fn copy_prepared_disk(&mut self, disks: &PreparedDisks, node: usize) -> Result<(), Stop> {
         for line in disks::install_prepared_disk(&mut self.core, disks, node)? {
             self.handle_sdk_line(node, line)?;
@@ -132,26 +136,27 @@ impl World<'_> {
         self.core.machines.set_absent(node, false);
     }
 
-    /// Checks that a node's server is running, and listens on the ports that it opened after its first start.
+    /// Checks that a node's server is running, and listens on the ports that it opened after its first start. The error
+    /// says why it is not ready.
     pub fn is_listening(&mut self, node: usize) -> Result<(), NotReady> {
         self.servers.check_listening(&mut self.core, node)
     }
 
     /// Notes that a server passed its first readiness check. If it crashes from now on, that can count as a bug even if
-    /// the system never finishes starting.
+    /// the system never finishes starting. [`World::complete_first_start`] follows once it passes a second check.
     pub fn note_first_readiness(&mut self, node: usize) {
         self.servers.note_first_readiness(node);
     }
 
-    /// Records that a server's first start is complete. Its current ports become those that it must reopen after a
-    /// restart.
+    /// Records a `ready` event for a server whose first start is complete. Its current ports become those that it must
+    /// reopen after a restart.
     pub fn complete_first_start(&mut self, node: usize) {
         self.servers.note_ports(&mut self.core, node);
         self.servers.note_ready(&mut self.core, node);
     }
 
     /// Updates the ports that a server must reopen after a restart, if it listens on more than were known. Returns
-    /// whether it does.
+    /// whether it opened such additional ports.
     pub fn note_new_ports(&mut self, node: usize) -> bool {
         self.servers.note_new_ports(&mut self.core, node)
     }
@@ -171,17 +176,20 @@ impl World<'_> {
 
 /// Clients, commands and other programs.
 impl World<'_> {
-    /// Starts a program as the user that is configured for its machine. Does not wait for it.
+    /// Starts a program as the user that is configured for its machine. Does not wait for it. Its output and its exit
+    /// are forwarded to `owner`.
     pub fn spawn(&mut self, host: usize, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
         self.programs.spawn(&mut self.core, host, owner, program)
     }
 
-    /// Starts a program with the user ID `user`. Does not wait for it.
+    /// Starts a program with the user ID `user`. Does not wait for it. Its output and its exit are forwarded to
+    /// `owner`.
     pub fn spawn_as(&mut self, host: usize, user: u32, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
         self.programs.spawn_as(&mut self.core, (host, user), owner, program)
     }
 
-    /// Appends a line to a machine's log, where it is checked for alarms like any other output.
+    /// Appends a line to a machine's log, where it is matched against the system file's `alarms` patterns like any
+    /// other output.
     pub fn append_to_log(&mut self, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
         self.logs.add_line(&mut self.core, host, line, at_ns)
     }
@@ -196,7 +204,8 @@ impl World<'_> {
         self.programs.take_result(&mut self.core, program, Some(timeout))
     }
 
-    /// Starts a command of the operator, such as an admin command or an invariant, with `$NODE` set to `node`.
+    /// Starts an admin command or the command of an invariant, with `$NODE` set to `node`. Does not wait for it. The
+    /// inner error means that the command must run on that node, which has no power.
     pub fn start_operator_command(
         &mut self,
         command: &Command,
@@ -205,20 +214,21 @@ impl World<'_> {
         self.operator.start_command(&mut self.core, &mut self.programs, &self.servers, command, node)
     }
 
-    /// Notes that an activity, such as an upgrade, begins in the current cluster condition. The summary counts these
-    /// combinations.
+    /// Notes that an activity, such as an upgrade, begins in the current cluster condition, such as a partition. The
+    /// summary counts these combinations, to show what the runs covered.
     pub fn note_activity(&mut self, activity: Activity) {
         self.pairs.note(&self.core, &self.faults, &self.servers, activity);
     }
 
-    /// Excuses the server exits with these fingerprint sites when a `hold` step has suspended a thread for a long time.
-    /// Control runs showed that the suspension alone causes them, as it would with a watchdog.
+    /// Tolerates certain server exits if they occur after a `hold` step suspended one of the server's threads for a
+    /// long time. `sites` identifies the exits by the last part of their fingerprints. Extra runs showed that the
+    /// suspension alone causes them, as it would with a watchdog.
     pub fn allow_watchdogs(&mut self, sites: &[String]) {
         self.servers.allow_watchdogs(sites);
     }
 
-    /// Starts the invariant commands for one node in the background. Unless `include_slow` is set, it skips invariants
-    /// whose `every` interval is longer than the default.
+    /// Starts the invariant commands for one node in the background. Their output goes to the checker when they exit.
+    /// Unless `include_slow` is set, it skips invariants whose `every` interval is longer than the default.
     pub fn query_invariants(&mut self, node: usize, include_slow: bool) -> Result<(), Stop> {
         let invariants = &self.core.system.operator.invariants;
         let (queries, mut context) = self.queries_with_context();
@@ -230,7 +240,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Pauses or resumes all client machines. They stay paused regardless while a workload requires that.
+    /// Pauses or resumes all client machines. Resuming has no effect while a workload needs the clients to stay paused.
     pub fn set_clients_paused(&mut self, are_paused: bool) {
         let are_paused = are_paused || self.must_pause_clients();
         for host in self.core.machines.client(0)..self.core.machines.operator() {
@@ -243,15 +253,16 @@ impl World<'_> {
         self.invariant_queries.set_paused(are_paused);
     }
 
-    /// Whether any client has ever exchanged bytes with a node. Once this returns true, it keeps doing so, even after
-    /// the network's record of contacts is cleared.
+    /// Whether any client has ever exchanged bytes with a node. A positive result is remembered, so callers also use
+    /// this to save it before the network forgets which machines were in contact.
     pub fn have_clients_talked(&mut self) -> bool {
         self.clients.ever_contacted_node(&self.core)
     }
 
-    /// Clears the network's record of which machines have exchanged bytes, so that the caller can see which nodes its
-    /// next command reaches. This does not affect [`World::have_clients_talked`].
+    /// Makes the network forget which machines have exchanged bytes, so that the caller can see which nodes its next
+    /// command reaches. This does not affect [`World::have_clients_talked`].
     pub fn forget_contacts(&mut self) {
+        // This call remembers the result before the evidence for it is cleared.
         self.have_clients_talked();
         self.core.cluster.wire.forget_contacts();
     }
@@ -280,27 +291,29 @@ impl World<'_> {
         delays::disable(&mut self.core);
     }
 
-    /// Notes whether the user's own checks, such as `verify`, have exercised the system. Only activity after the first
-    /// fault counts as a test under faults.
+    /// Notes whether the user's own checks, such as `verify`, have just exercised the system. Some run must show such
+    /// activity after its first fault, or else those checks tested nothing.
     pub fn note_test_activity(&mut self, was_active: bool) {
         self.faults.note_test_activity(was_active);
     }
 
-    /// Removes and returns the disk histories and crash points that the plan's `sweep` steps saved.
+    /// Removes and returns what the plan's `sweep` steps saved: the history of each disk, and the times at which to
+    /// test a power loss after the run.
     pub fn take_sweeps(&mut self) -> Vec<SweepSnapshot> {
         self.sweep.take_snapshots()
     }
 
-    /// Counts one crash point of a sweep from which the system recovered correctly.
+    /// Counts, for the summary, one of the power losses that a `sweep` step tested, from which the system recovered
+    /// correctly.
     pub fn count_passed_crash_point(&mut self) {
         self.sweep.note_pass();
     }
 
-    /// Sets breakpoints that count how often each function is entered, in the system's own code and in `extra_files`.
-    /// Call this before the first server starts.
+    /// Sets breakpoints that count how often each function is entered, in the system's own code and in `extra_files`,
+    /// so that plans can later target those functions. Call this before the first server starts.
     ///
-    /// `limits` holds the highest count per function. If its second value is set, the counts restart with that limit
-    /// when the fault phase begins.
+    /// `limits.0` is the count at which counting stops for each function. If `limits.1` is set, the counts restart with
+    /// that limit when the fault phase begins.
     pub fn count_function_entries(&mut self, extra_files: Vec<String>, limits: (u8, Option<u8>)) {
         self.function_entries.enable_counting(&mut self.core, extra_files, limits);
     }
@@ -313,13 +326,15 @@ impl World<'_> {
 
 /// Recording runs.
 impl<'a> World<'a> {
-    /// Turns this run into a recording run, which passes every event from the fault phase on to `observer`.
+    /// Turns this run into a recording run, which collects the points at which later plans inject faults. `observer`
+    /// receives every event from the start of the fault phase.
     pub fn attach_observer(&mut self, observer: Observer<'a>) {
         self.core.observer = Some(observer);
         self.core.show_phase();
     }
 
-    /// Removes and returns the observer of a recording run.
+    /// Removes and returns the callbacks that [`World::attach_observer`] installed, or `None` if this is an ordinary
+    /// run.
     pub fn detach_observer(&mut self) -> Option<Observer<'a>> {
         self.core.observer.take()
     }

@@ -1,7 +1,7 @@
 //! The `damage` step, which corrupts a file while its server is down.
 //!
 //! The server may detect the corruption and refuse to work. Its node then counts as lost, and the other nodes must hold
-//! all the data. If the server does respond, it must return correct data like any other.
+//! all the data. If the server does respond, it must return correct data like any other server.
 
 use std::{
     fs,
@@ -44,8 +44,9 @@ pub struct DataFile {
 
 /// Kills a node's server, corrupts one of the files that match `pattern`, and schedules a restart.
 ///
-/// `position` selects a byte within the concatenation of all matching files. The step has no effect while a procedure
-/// is running, or if fewer than two undamaged nodes store data.
+/// `position` selects a byte within the concatenation of all matching files. The step has no effect while an admin
+/// procedure is running, if fewer than two undamaged nodes store data, or if no file matches. The inner error gives
+/// that reason.
 pub fn corrupt_file(
     world: &mut World<'_>,
     node: usize,
@@ -54,6 +55,7 @@ pub fn corrupt_file(
     kind: Damage,
 ) -> Result<Result<(), NoEffect>, Stop> {
     let data_nodes = world.core.machines.data_nodes();
+    // A node may refuse requests (`Excused::Silence`) exactly if one of its files was corrupted.
     let intact_replicas = data_nodes.iter().filter(|other| !world.core.is_excused(**other, Excused::Silence)).count();
     if intact_replicas < 2 || world.operator.is_in_procedure() {
         return Ok(Err(NoEffect::NoSafeReplica));
@@ -89,6 +91,7 @@ pub fn corrupt_file(
 }
 
 /// Finds the byte at a relative `position` within the concatenation of `files`. Returns its file and its offset there.
+/// Returns `None` if there are no files.
 fn locate_byte(files: &[DataFile], position: Ratio) -> Option<(&DataFile, usize)> {
     let total_bytes: usize = files.iter().map(|file| file.bytes.len()).sum();
     let mut offset = (total_bytes.saturating_sub(1) as u64 * u64::from(position.as_ppm()) / 1_000_000) as usize;
@@ -101,8 +104,8 @@ fn locate_byte(files: &[DataFile], position: Ratio) -> Option<(&DataFile, usize)
     None
 }
 
-/// Reads the regular files on a node's disk that match a glob pattern. It skips files that contain only zeros, and
-/// symbolic links that lead out of the disk.
+/// Reads the regular files on a node's disk that match a glob pattern, as candidates for a `damage` step. It skips
+/// files that contain only zeros, and symbolic links that lead out of the disk.
 pub fn matching_files(core: &Core<'_>, node: usize, pattern: &str) -> Vec<DataFile> {
     let host_path = |path: &str| core.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
     let disk_root = host_path("").expect("a machine has a disk");
@@ -113,7 +116,7 @@ pub fn matching_files(core: &Core<'_>, node: usize, pattern: &str) -> Vec<DataFi
 }
 
 /// Reads a file without its trailing zeros, because many programs preallocate their files. Returns `None` if the file
-/// is unreadable, or contains nothing else.
+/// is unreadable, or contains only zeros.
 fn read_data(path: PathBuf) -> Option<DataFile> {
     let bytes = fs::read(&path).ok()?;
     let last_nonzero = bytes.iter().rposition(|byte| *byte != 0)?;

@@ -1,7 +1,7 @@
 //! Traits for reading a workload's data before the final reads.
 //!
-//! The script knows no specific workload. It uses these traits in a `check` step, in a sweep, and before a procedure
-//! that may lose writes.
+//! The script knows no specific workload. It uses these traits in a `check` step, in a sweep (which tests power losses
+//! at many earlier times), and before an admin procedure that may lose writes, such as a restore.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use crate::{
 /// Lets the script read the data that a workload has stored in the system. Every method has a default that reads
 /// nothing.
 pub trait DataAccess {
-    /// Checks whether a node with a corrupted file still responds to a read of this workload's data.
+    /// Returns whether a node with a corrupted file still responds to a read of this workload's data. A node that does
+    /// not is removed from the system.
     fn probe(&self, _world: &mut World<'_>, _node: usize) -> Result<bool, Stop> {
         Ok(true)
     }
@@ -30,7 +31,8 @@ pub trait DataAccess {
         false
     }
 
-    /// Fetches all keys and values that one node stores locally, without involving any other node.
+    /// Fetches all keys and values that one node stores locally, by running the user's `dump` command. No other node is
+    /// involved.
     fn dump(&self, _world: &mut World<'_>, _node: usize) -> Result<Result<Contents, CommandError>, Stop> {
         Ok(Ok(Contents::new()))
     }
@@ -40,24 +42,26 @@ pub trait DataAccess {
         false
     }
 
-    /// Reads the data on `nodes` through a client, to learn what the procedure `table` must preserve.
+    /// Reads the data on `nodes` through a client, to learn which writes must survive an admin procedure that may lose
+    /// others, such as a restore. `table` is the name of that procedure.
     ///
     /// Returns an ID for this group of reads. Returns `None` if they failed, or may have been served by other nodes.
     fn read(&self, _world: &mut World<'_>, _table: &str, _nodes: &[usize]) -> Result<Option<u64>, Stop> {
         Ok(None)
     }
 
-    /// Allows the procedure `table` to lose all earlier writes except those in `must_keep`. The script runs
-    /// [`Stage::Interrupt`](super::workload::Stage::Interrupt) first.
+    /// Allows the admin procedure named `table`, such as a restore, to lose all earlier writes except those in
+    /// `must_keep`. The script runs [`Stage::Interrupt`](super::workload::Stage::Interrupt) first.
     fn excuse_loss(&self, _world: &mut World<'_>, _table: &str, _must_keep: &RetainedData) -> Result<(), Stop> {
         Ok(())
     }
 
-    /// Notes that the procedure `table`, which was allowed to lose writes earlier, removes more replicas in a step that
-    /// must not lose any.
+    /// Notes that the admin procedure named `table` removes more replicas in a step that must not lose writes, after an
+    /// earlier step was allowed to.
     fn forbid_later_loss(&self, _world: &mut World<'_>, _table: &str) {}
 
-    /// Waits until the `stale` nodes have discarded the writes that the procedure `table` lost.
+    /// Waits until the `stale` nodes have discarded the writes that the admin procedure named `table` lost, so that the
+    /// clients cannot see those writes again.
     fn await_replicas(&self, _world: &mut World<'_>, _table: &str, _stale: &BTreeSet<usize>) -> Result<(), Stop> {
         Ok(())
     }
@@ -68,7 +72,8 @@ pub trait DataAccess {
 pub enum ComparisonPurpose {
     /// For a `check` step. The clients are paused, and wrong data is a violation.
     Check,
-    /// For a crash point of a sweep. Wrong data only makes it a suspect, which a separate run must confirm.
+    /// For one of the power losses that a `sweep` step tests after the run. Wrong data is not reported, because a
+    /// separate run must confirm it first.
     Sweep,
 }
 
@@ -102,11 +107,13 @@ impl PendingComparisons {
         Self(world.readable_data().filter_map(|data| data.comparison(world, purpose)).collect())
     }
 
+    /// Whether no comparison is left, because all found the expected data, or because there was nothing to compare.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Fetches the data for every pending comparison. Returns false as soon as a node does not respond.
+    /// Fetches the data for every pending comparison. Returns whether all nodes responded, and stops at the first one
+    /// that does not.
     pub fn query(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         for comparison in &mut self.0 {
             if !comparison.query(world)? {

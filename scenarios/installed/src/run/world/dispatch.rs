@@ -40,7 +40,8 @@ const STDOUT: usize = 0;
 const STDERR: usize = 1;
 
 /// Tells the cluster which kinds of system calls to report immediately: those that a plan step is waiting for. A
-/// recording run also receives all output, and all file operations except writes.
+/// recording run, which looks for points at which to inject faults, also receives all output, and all file operations
+/// except writes.
 pub fn subscribe(core: &mut Core<'_>) {
     let now_ns = core.cluster.now_ns();
     let mut watched = Watched::default();
@@ -76,7 +77,8 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     record_watched_messages(&mut world.core);
     dispatch_program_events(world)?;
     world.function_entries.record_hit(&mut world.core);
-    world.logs.poll_files(&mut world.core, false)?;
+    let includes_partial_lines = false;
+    world.logs.poll_files(&mut world.core, includes_partial_lines)?;
 
     // React to servers that crashed, exited or became ready.
     let (servers, mut context) = world.servers_with_context();
@@ -96,8 +98,8 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     queries.collect_results(&mut context)
 }
 
-/// Passes all messages between different machines to the recorder, for the failure report. Does nothing in other runs,
-/// because the network keeps no log there.
+/// Passes the network messages between different machines to the recorder, so that the failure report can show them.
+/// Does nothing unless this run produces a report, because the network logs no messages otherwise.
 fn record_traffic_for_report(world: &mut World<'_>) {
     let World { core, reported_messages, .. } = world;
     let Some(messages) = core.cluster.wire.log.as_mut().map(std::mem::take) else { return };
@@ -187,8 +189,8 @@ fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Reports a system call that the simulator does not implement to the workloads, and in the machine's log. Each call is
-/// reported only once per run.
+/// Reports a system call that the simulator does not implement to the workloads, and in the machine's log. Each kind of
+/// call is reported only once per run.
 fn handle_unsupported_call(world: &mut World<'_>, program: ProgramId, call: &str, at_ns: u64) -> Result<(), Stop> {
     let is_first_use = world.programs.note_unsupported_call(call);
     if !is_first_use {

@@ -88,8 +88,8 @@ impl EnterSession {
         })
     }
 
-    /// Reads and executes the user's lines until one of them needs simulated time to pass. Returns the latest time at
-    /// which to call this again. The process exits when the user's input ends.
+    /// Reads and executes the user's lines until one of them needs simulated time to pass. Returns the simulated time
+    /// by which this must be called again. The process exits when the user's input ends.
     fn process_lines(&mut self, world: &mut World<'_>) -> u64 {
         loop {
             let now_ns = world.core.now_ns();
@@ -105,8 +105,8 @@ impl EnterSession {
         }
     }
 
-    /// Returns the time until which the session may keep waiting, or `None` if it is ready for the user's next line. If
-    /// a command is running, this also forwards its output and enforces its timeout.
+    /// Returns the simulated time until which the session is busy, or `None` if it is ready for the user's next line.
+    /// If a command is running, this also forwards its output and enforces its timeout.
     fn busy_until(&mut self, world: &mut World<'_>, now_ns: u64) -> Option<u64> {
         match self.state {
             SessionState::NotStarted => {
@@ -138,8 +138,8 @@ impl EnterSession {
         }
     }
 
-    /// Prompts the user, and blocks until a line arrives. On `exit` or at the end of the input, it exits the process
-    /// instead, and tells the parent whether any line failed.
+    /// Prompts the user of `reenact enter`, blocks until a line arrives, and returns it. On `exit` or at the end of the
+    /// input, it exits the process instead, and tells the parent whether any line failed.
     fn read_line(&mut self, world: &mut World<'_>) -> String {
         // The zero byte tells `reenact enter` that the session has begun, so that it starts sending the input.
         self.send("\0");
@@ -152,6 +152,7 @@ impl EnterSession {
         let has_line = self.socket.read_until(b'\n', &mut bytes).is_ok_and(|length| length > 0);
         let line = String::from_utf8_lossy(&bytes).into_owned();
         if !has_line || line.trim() == "exit" {
+            // This sends the response to the parent process, and exits.
             machine::answer(&self.has_failed.to_string());
         }
         line
@@ -210,7 +211,8 @@ impl EnterSession {
     }
 }
 
-/// Formats the simulated time since the fault phase began, such as `1.250s`. Before that phase, it returns `set-up`.
+/// Formats the simulated time since the fault phase began, such as `1.250s`, for the prompt and the messages of
+/// `reenact enter`. Before that phase, it returns `set-up`.
 fn format_time(world: &mut World<'_>) -> String {
     let seconds = (world.core.now_ns() - world.core.faults_began_ns()) as f64 / 1e9;
     if world.core.phase() < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.3}s") }
@@ -242,8 +244,8 @@ fn spawn_user_command(world: &mut World<'_>, machine: &str, line: &str) -> Resul
     world.programs.spawn(&mut world.core, host, Owner::Harness, &program).map_err(LineError::Spawn)
 }
 
-/// Lets the `reenact enter` session execute the user's lines, if it is ready for them. Returns the latest simulated
-/// time at which to call this again, or `u64::MAX` if the run has no session.
+/// Lets the `reenact enter` session execute the user's lines, if it is ready for them. Returns the simulated time by
+/// which this must be called again, or `u64::MAX` if the run has no session.
 pub fn poll(world: &mut World<'_>) -> u64 {
     let Some(mut session) = world.enter_session.take() else { return u64::MAX };
     let due_ns = session.process_lines(world);
@@ -254,7 +256,8 @@ pub fn poll(world: &mut World<'_>) -> u64 {
 /// Keeps the machines running for the user of `reenact enter` after the run has ended. `outcome` describes that end,
 /// for example as `has passed`.
 ///
-/// The process exits when the user is done, so this returns only if the simulation cannot continue.
+/// The process exits when the user is done, so this returns only if the simulation cannot continue. The result says
+/// why.
 pub fn serve_after_run(world: &mut World<'_>, outcome: &str) -> Failure {
     let message = format!("[the run {outcome} at {}]\n", format_time(world));
     if let Some(session) = &mut world.enter_session {

@@ -8,7 +8,7 @@ use harness::{
 };
 use machine::cluster::HostId;
 
-use super::World;
+use super::{WHOLE_SYSTEM, World};
 use crate::{
     run::{
         core::{Phase, Task},
@@ -24,7 +24,8 @@ impl World<'_> {
         self.core.enter_phase(Phase::Trial);
     }
 
-    /// Extends the fault phase by `overtime`. Call this before the phase begins.
+    /// Extends the fault phase by `overtime` beyond the system file's `time`, so that the plan's remaining steps can
+    /// finish. Call this before the phase begins.
     pub fn extend_fault_phase(&mut self, overtime: Nanos) {
         self.core.extend_fault_phase(overtime);
     }
@@ -45,6 +46,7 @@ impl World<'_> {
         }
 
         for (position, step) in core.plan.steps.iter().enumerate() {
+            // Tell the recorder which steps are not faults.
             if matches!(step.action, Action::Admin { .. }) || step.action.step_kind().is_passive() {
                 core.recorder.step_is_command(position);
             }
@@ -87,9 +89,10 @@ impl World<'_> {
         self.core.end_fault_phase_early();
     }
 
-    /// Records that the system is at rest: the faults are over, and no client works.
+    /// Records the event that tells the checkers that the system is at rest: the faults are over, and no client is
+    /// working.
     pub fn record_at_rest(&mut self) {
-        self.core.record_simulator_event(0, SimulatorEvent::AtRest {});
+        self.core.record_simulator_event(WHOLE_SYSTEM, SimulatorEvent::AtRest {});
     }
 }
 
@@ -116,8 +119,8 @@ impl World<'_> {
         self.core.cancel_tasks(|task| matches!(task, Task::StartServer(_)));
     }
 
-    /// Moves the scheduled tasks that `is_selected` accepts `by_ns` earlier. The predicate also receives the time at
-    /// which each task is due.
+    /// Makes each scheduled task that `is_selected` accepts due `by_ns` nanoseconds earlier. The predicate also
+    /// receives the time at which the task is currently due.
     pub fn move_tasks_earlier(&mut self, by_ns: u64, is_selected: impl Fn(u64, Task) -> bool) {
         self.core.reschedule(|at_ns, task| if is_selected(at_ns, task) { at_ns - by_ns } else { at_ns });
     }

@@ -19,7 +19,8 @@ impl World<'_> {
         self.core.end_step(position, outcome);
     }
 
-    /// Tells the checkers to tolerate the failures that `cause` explains on `nodes`.
+    /// Tells the checkers to tolerate the failures that `cause` explains on `nodes`, such as the exit of a server whose
+    /// file was corrupted. The summary counts each such excuse.
     pub fn excuse(&mut self, cause: ExcuseReason<'_>, nodes: &[usize]) {
         self.core.excuse(cause, nodes);
     }
@@ -29,15 +30,15 @@ impl World<'_> {
         self.core.count_excuse(excuse);
     }
 
-    /// Passes the output of an invariant's command for one node to the checker. `is_at_rest` is true for the final
-    /// query, after the system has recovered.
+    /// Passes the output of an invariant's command for one node to the checker, which tests the invariant's properties.
+    /// `is_at_rest` is true for the final query, after the system has recovered.
     pub fn record_invariant_output(
         &mut self,
         invariant: &Invariant,
-        answer: invariants::InvariantOutput,
+        output: invariants::InvariantOutput,
         is_at_rest: bool,
     ) {
-        invariants::record_output(&mut self.core, invariant, answer, is_at_rest);
+        invariants::record_output(&mut self.core, invariant, output, is_at_rest);
     }
 
     /// Records the result of a client's own checks, or of `verify`. Stops the run if a failure looks like a mistake in
@@ -51,7 +52,8 @@ impl World<'_> {
         invariants::report_violation(&mut self.core, invariant, node, error)
     }
 
-    /// Records that a command of an admin table reported a violation by exiting with status 99, and stops the run.
+    /// Records that a command of the `[admin.NAME]` table at `table_index` reported a violation by exiting with status
+    /// 99, and stops the run.
     pub fn fail_admin_check<T>(&mut self, table_index: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
         operator::report_violation(&mut self.core, table_index, node, error)
     }

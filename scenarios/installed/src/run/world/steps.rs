@@ -1,7 +1,7 @@
 //! Executes the steps of a plan, and removes all faults when the fault phase ends.
 //!
 //! The event loop calls this module when a step becomes due. It injects faults directly. Steps that take time, such as
-//! `admin` and `check`, go into the operator's queue, from which the script executes them.
+//! `admin` and `check`, go into a queue (the operator's queue), from which the script executes them.
 
 use harness::{
     event::SimulatorEvent,
@@ -14,7 +14,7 @@ use machine::{
     kernel::fault::{Effect, Fault},
 };
 
-use super::{World, damage::corrupt_file, targets::resolve_target, workload::Notification};
+use super::{WHOLE_SYSTEM, World, damage::corrupt_file, targets::resolve_target, workload::Notification};
 use crate::{
     facts::Fact,
     run::{
@@ -31,7 +31,7 @@ use crate::{
     },
 };
 
-/// How long a server stays down after a `kill-process` step picked its oldest process, and so killed all of it.
+/// How long a server stays down after a `kill-process` step picked its oldest process, which kills the whole server.
 const KILL_PROCESS_DOWNTIME: Nanos = Nanos::secs(1);
 
 /// A one-way network link, as the indices of the sending and the receiving machine.
@@ -65,13 +65,16 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         world.core.journal.note_last_file_operation(position, &mut world.core.cluster, node);
     }
     begin_step(world, position);
-    let outcome = match resolved_node {
-        _ if world.faults.are_suspended(world.core.now_ns()) => Err(NoEffect::FaultsSuspended),
-        Ok(Some(node)) if action.target().is_some() && world.core.machines.is_absent(node) => {
-            Err(NoEffect::MachineAbsent { machine: world.core.machine_name(node) })
+    let outcome = if world.faults.are_suspended(world.core.now_ns()) {
+        Err(NoEffect::FaultsSuspended)
+    } else {
+        match resolved_node {
+            Ok(Some(node)) if action.target().is_some() && world.core.machines.is_absent(node) => {
+                Err(NoEffect::MachineAbsent { machine: world.core.machine_name(node) })
+            }
+            Ok(node) => apply_action(world, position, action, node.unwrap_or(0))?.map(|()| node),
+            Err(reason) => Err(reason),
         }
-        Ok(node) => apply_action(world, position, action, node.unwrap_or(0))?.map(|()| node),
-        Err(reason) => Err(reason),
     };
 
     if outcome.is_ok() && !kind.is_passive() {
@@ -89,8 +92,8 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
 
 /// Handles an `await` step whose event did not occur in time. The step becomes due anyway, so that later steps run.
 ///
-/// It is recorded as having had no effect, so that a regression test notices when an event that its failure needed
-/// stops occurring.
+/// The step is recorded as having had no effect. If a saved failure depended on that event, a regression test can then
+/// tell that its pass proves nothing.
 pub fn time_out_await(core: &Core<'_>, position: usize) {
     if let When::On(on) = &core.plan.steps[position].when {
         core.recorder.step_did_nothing(position, format!("`{}` did not come within {}", on.fact, on.within));
@@ -98,10 +101,11 @@ pub fn time_out_await(core: &Core<'_>, position: usize) {
     core.recorder.step_is_due(position);
 }
 
-/// Cancels the timeout of an `await` step, and returns the node that `same` refers to in the following step.
+/// Cancels the timeout of an `await` step that has become due. Returns the node that the following step targets if it
+/// has `node = "same"`.
 ///
-/// This is the node of the awaited event, or else the node that the step names, or else an arbitrary one. Only members
-/// that random plans may inject faults into qualify.
+/// This is the node of the awaited event, or else the node that the step names, or else an arbitrary one. Only current
+/// members without the `keep-up` key qualify, so the result can be `None`.
 fn complete_await(core: &mut Core<'_>, position: usize) -> Option<usize> {
     core.cancel_tasks(|task| task == Task::AwaitTimeout(position));
 
@@ -154,7 +158,7 @@ pub fn end_fault_phase(world: &mut World<'_>) -> Result<(), Stop> {
     for node in world.core.machines.nodes() {
         world.start_server(node)?;
     }
-    world.core.record_simulator_event(0, SimulatorEvent::Healed {});
+    world.core.record_simulator_event(WHOLE_SYSTEM, SimulatorEvent::Healed {});
     Ok(())
 }
 
@@ -235,6 +239,7 @@ fn apply_action(
                 return machine_down();
             }
         }
+        // With `back`, the step is a rollback.
         Action::Upgrade { back, .. } => return Ok(switch_release(world, node, !back)),
         Action::Pause { lasting, .. } => {
             if !world.servers.is_running(node) {
@@ -283,18 +288,20 @@ fn apply_action(
                 DiskFault::SyncEio => Effect::SyncFails,
                 DiskFault::Stall => Effect::SyncStalls,
             };
-            return Ok(inject_disk_fault(&mut world.core, node, effect, *skip, *count).map(|_| ()));
+            return Ok(inject_disk_fault(&mut world.core, node, effect, *skip, *count).map(drop));
         }
         Action::DiskFull { lasting, .. } => {
-            match inject_disk_fault(&mut world.core, node, Effect::DiskIsFull, 0, u64::MAX) {
+            let skip = 0;
+            let count = u64::MAX;
+            match inject_disk_fault(&mut world.core, node, Effect::DiskIsFull, skip, count) {
                 Ok(fault_id) => {
                     world.faults.begin(&mut world.core, position, ActiveFault::DiskFull(node, fault_id), *lasting)
                 }
                 Err(reason) => return Ok(Err(reason)),
             }
         }
-        Action::Isolate { lasting, how, .. } => {
-            let links = isolation_links(world, node, *how);
+        Action::Isolate { lasting, how: isolation, .. } => {
+            let links = isolation_links(world, node, *isolation);
             if links.is_empty() {
                 return Ok(Err(NoEffect::NoOtherMachine));
             }
@@ -313,7 +320,10 @@ fn apply_action(
             return Ok(world.calls.fail_pending_call(&mut world.core));
         }
         Action::Damage { path, place, kind, .. } => return corrupt_file(world, node, path, *place, *kind),
-        Action::Ask { .. } => world.query_invariants(node, true)?,
+        Action::Ask { .. } => {
+            let include_slow = true;
+            world.query_invariants(node, include_slow)?;
+        }
         Action::Heal { node: None } => heal_all(world)?,
         Action::Heal { node: Some(_) } => heal_node(world, node)?,
         Action::Finish {} => world.core.end_fault_phase_early(),
@@ -342,8 +352,8 @@ fn find_endpoint(machine_names: &[String], endpoint: &Endpoint) -> usize {
     machine_names.iter().position(|name| name == endpoint.as_str()).expect("the parser knows the name")
 }
 
-/// Cuts a node's power. `disk_model` overrides the system file's model, and `survivor_choice` selects which unsynced
-/// writes survive.
+/// Cuts a node's power, so that it may lose unsynced writes. `disk_model` overrides the system file's disk model, and
+/// `survivor_choice` selects which of those writes survive.
 fn cut_power(
     world: &mut World<'_>,
     node: usize,
@@ -355,7 +365,8 @@ fn cut_power(
         world.kill_server(node);
     }
 
-    world.logs.read_files(&mut world.core, node, true)?;
+    let includes_partial_lines = true;
+    world.logs.read_files(&mut world.core, node, includes_partial_lines)?;
     let disk_model = effective_disk_model(world.core.system, disk_model);
     let (unsynced, lost) = world.servers.cut_power(&mut world.core, node, (disk_model, survivor_choice))?;
     world.logs.reopen_files(&world.core, node);
@@ -364,7 +375,8 @@ fn cut_power(
 }
 
 /// Executes an `upgrade` step: restarts a node's server with the upgraded release if `is_upgrade` is set, and with the
-/// original one otherwise. With `rolling = false`, all nodes that have a second release switch together.
+/// original one otherwise. With `rolling = false`, all nodes that have a second release switch together. The error says
+/// why there was nothing to switch.
 fn switch_release(world: &mut World<'_>, node: usize, is_upgrade: bool) -> Result<(), NoEffect> {
     let system = world.core.system;
     if system.nodes[node].upgrade.is_none() {
@@ -408,6 +420,7 @@ fn partition_links(machine_names: &[String], sides: &Sides) -> Vec<Link> {
 fn isolation_links(world: &World<'_>, node: usize, isolation: Isolation) -> Vec<Link> {
     let machines = &world.core.machines;
     let mut outside: Vec<usize> = machines.nodes().filter(|other| *other != node).collect();
+    // Cut only the link to the busiest of the other nodes.
     if isolation == Isolation::OneLink {
         outside = world.traffic.busiest_first(&world.core, outside);
         outside.truncate(1);
@@ -421,6 +434,7 @@ fn isolation_links(world: &World<'_>, node: usize, isolation: Isolation) -> Vec<
     let mut links = Vec::new();
     for &inner in &inside {
         for &outer in &outside {
+            // A deaf node can still send, and a mute one can still receive.
             if isolation != Isolation::Deaf {
                 links.push((inner, outer));
             }
@@ -433,6 +447,7 @@ fn isolation_links(world: &World<'_>, node: usize, isolation: Isolation) -> Vec<
 }
 
 /// Executes a `hold` step: suspends the thread that caused the awaited event for `duration`, while other threads run.
+/// Fails if no thread is stopped at such an event.
 fn hold_thread(world: &mut World<'_>, position: usize, node: usize, duration: Nanos) -> Result<(), NoEffect> {
     let duration_ns = fault_end_ns(&mut world.core, duration) - world.core.cluster.now_ns();
     if !runs_at_event(&world.core, position) || !world.core.cluster.hold(duration_ns) {
@@ -445,8 +460,9 @@ fn hold_thread(world: &mut World<'_>, position: usize, node: usize, duration: Na
     Ok(())
 }
 
-/// Whether the `count` step at `position` comes two steps after a `hold` step that is not active. The admin step
-/// between them then began too late to overlap with the suspended thread.
+/// Whether the `count` step at `position` comes two steps after a `hold` step whose thread is not suspended at this
+/// time. The admin step between them then began too late to overlap with the suspension, so `count` must not report
+/// that combination as tested.
 fn follows_expired_hold(world: &World<'_>, position: usize) -> bool {
     let Some(admin_step) = world.core.preceding_step(position) else { return false };
     let Some(hold_step) = world.core.preceding_step(admin_step) else { return false };
@@ -459,22 +475,23 @@ fn runs_at_event(core: &Core<'_>, position: usize) -> bool {
     match &core.plan.steps[position].when {
         When::On(_) => true,
         When::After { step, wait } => {
+            // Plans number their steps from 1.
             *wait == Nanos::ZERO && core.plan.steps[*step as usize - 1].action.step_kind() == StepKind::Await
         }
         When::At(_) => false,
     }
 }
 
-/// Returns the time at which a disk stall or thread hold that starts now must end: after `duration`, but no later than
-/// the planned end of the fault phase. The limit is applied up front, because nothing can cut a stall short once a
+/// Returns the time at which a disk stall or thread suspension that starts now must end: after `duration`, but no later
+/// than the planned end of the fault phase. The limit is applied up front, because nothing can cut a stall short once a
 /// thread is waiting for it.
 fn fault_end_ns(core: &mut Core<'_>, duration: Nanos) -> u64 {
     let phase_end_ns = core.faults_began_ns().saturating_add(core.fault_phase_length().0);
     core.deadline_after(duration).min(phase_end_ns).max(core.cluster.now_ns())
 }
 
-/// Applies `effect` to `count` matching disk calls on a node, after letting `skip` of them pass. Returns the ID with
-/// which the fault can be removed.
+/// Makes `count` of a node's disk calls fail or stall, as `effect` says, after letting `skip` matching calls pass.
+/// Returns the ID with which the fault can be removed.
 fn inject_disk_fault(
     core: &mut Core<'_>,
     node: usize,

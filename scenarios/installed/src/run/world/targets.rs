@@ -5,7 +5,7 @@
 
 use harness::plan::Nanos;
 
-use super::World;
+use super::{FIRST_CLIENT, World};
 use crate::{
     log_tail::display_line,
     run::{
@@ -23,7 +23,7 @@ use crate::{
 const ROLE_COMMAND_TIMEOUT: Nanos = Nanos::secs(5);
 
 /// Resolves `name`, the `node` field of the plan step at `position`, to a node. For a role, this runs a command, and so
-/// advances simulated time.
+/// advances simulated time. The inner error says why no node matches.
 pub fn resolve_target(world: &mut World<'_>, position: usize, name: &str) -> Result<Result<usize, NoEffect>, Stop> {
     if let Some(&node) = world.core.machines.resolve_name(name).first() {
         return Ok(Ok(replacement_node(&world.core, position, node).unwrap_or(node)));
@@ -45,14 +45,15 @@ pub fn resolve_target(world: &mut World<'_>, position: usize, name: &str) -> Res
     Ok(resolve_role(world, name)?.map_err(NoEffect::Role))
 }
 
-/// Returns the spare node that should receive the fault at `position` instead of `node`, one of the original data
-/// nodes. Returns `None` unless all data has moved to spare nodes.
+/// Redirects the fault of the plan step at `position` after all data has moved to spare nodes, as in a restore. Returns
+/// the spare that takes the place of `node`, one of the original data nodes. Returns `None` if the step keeps its
+/// target.
 ///
 /// Random plans name only the original nodes. Without this redirection, no fault would test the data after a restore.
 fn replacement_node(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
     let kind = core.plan.steps[position].action.step_kind();
     let nodes = &core.system.nodes;
-    // Passive steps are not faults. The other three depend on the named node's admin table, release or files.
+    // Passive steps are not faults. The other three kinds depend on the named node's admin commands, release or files.
     let needs_named_node = kind.is_passive() || [StepKind::Admin, StepKind::Upgrade, StepKind::Damage].contains(&kind);
     let mut data_nodes = core.machines.data_nodes();
     if needs_named_node || data_nodes.iter().any(|data_node| !nodes[*data_node].is_spare) {
@@ -64,10 +65,11 @@ fn replacement_node(core: &Core<'_>, position: usize, node: usize) -> Option<usi
     data_nodes.into_iter().cycle().nth(original_rank)
 }
 
-/// Runs the command of a role, such as `leader`, on the operator's machine, and returns the node whose name it prints.
+/// Finds the node that currently has a role, such as `leader`. It runs the user's command for that role on the machine
+/// for admin commands, and returns the node whose name the command prints.
 pub fn resolve_role(world: &mut World<'_>, name: &str) -> Result<Result<usize, RoleError>, Stop> {
     let (_, command) = world.core.system.operator.roles.iter().find(|(role, _)| role == name).expect("a role");
-    let program = client_shell_program(&world.core.machines, command, 0);
+    let program = client_shell_program(&world.core.machines, command, FIRST_CLIENT);
     let output = match world.run_command(world.core.machines.operator(), &program, ROLE_COMMAND_TIMEOUT)? {
         Ok(output) => output,
         Err(source) => return Ok(Err(RoleError::CommandFailed { role: name.to_owned(), source })),

@@ -46,7 +46,8 @@ pub trait Workload: Declared {
         Ok(false)
     }
 
-    /// Describes what this workload's programs are currently doing, for the script and the other workloads.
+    /// Describes what this workload's programs are currently doing, for the script and the other workloads. By default,
+    /// the workload has checks, and changes data if it has clients.
     fn status(&self, _world: &World<'_>) -> Status {
         Status { changes_data: self.has_clients(), has_checks: true, ..Status::default() }
     }
@@ -62,12 +63,13 @@ pub trait Workload: Declared {
         Ok(())
     }
 
-    /// Called by the event loop when a `Task::Workload` that this workload scheduled becomes due.
+    /// Called by the event loop when a `Task::WakeWorkload` that this workload scheduled becomes due. Workloads use it
+    /// as a timer, for example to start more programs.
     fn wake(&self, _world: &mut World<'_>) -> Result<(), Stop> {
         Ok(())
     }
 
-    /// Kills one of this workload's clients.
+    /// Kills one of this workload's clients. A workload overrides this if it must also update its own state.
     fn kill_client(&self, world: &mut World<'_>, client: ClientId) {
         world.clients.kill(&mut world.core, client);
     }
@@ -80,13 +82,15 @@ pub trait Workload: Declared {
         None
     }
 
-    /// At the end of a run, records which of this workload's obligations were met, and returns any additional rows for
-    /// the summary. `is_complete` says whether the run got through all phases.
+    /// At the end of a run, records which of this workload's obligations (the things that some run must exercise) were
+    /// met. Returns any additional rows for the summary, each with a count. `is_complete` says whether the run got
+    /// through all phases.
     fn evidence(&self, _world: &mut World<'_>, _is_complete: bool) -> Vec<(Row, u64)> {
         Vec::new()
     }
 
-    /// Lists the host files that this workload used, but that the cluster does not track, such as a test's project.
+    /// Lists the host files that this workload used, but that the cluster does not track, such as a test's project. A
+    /// plan records them as inputs of its run.
     fn used_files(&self, _world: &mut World<'_>) -> Vec<String> {
         Vec::new()
     }
@@ -129,8 +133,9 @@ pub enum Stage {
     Finish,
     /// No client is working, and the invariants have had their final query. Run the checks that need an idle system.
     AtRest,
-    /// Require one success of each client function that the final reads did not use, such as `cas`. These calls follow
-    /// the other checks and are not part of the history, so they do not affect the trace of a plan that fails earlier.
+    /// Require one success of each client function that the final reads did not use, such as `cas`. These calls come
+    /// after the other checks and are not part of the history. They therefore cannot change a run that fails one of
+    /// those checks.
     LastCalls,
     /// Each server has stayed up long enough since its last start. This is the last chance to check the data.
     AfterLastStart,
@@ -168,7 +173,7 @@ pub struct OutputLine<'l> {
     pub line: &'l str,
     /// The simulated time at which the program printed the line.
     pub at_ns: u64,
-    /// Whether no fault is active, no procedure is running, and every server is serving. It is computed only for
+    /// Whether no fault is active, no admin procedure is running, and every server is serving. It is computed only for
     /// clients, and is false for other programs.
     pub is_calm: bool,
 }
@@ -184,8 +189,8 @@ pub enum Notification<'h> {
     Admin(&'h Admin),
     /// This node's disk was wiped.
     EmptyDisk(usize),
-    /// A procedure is about to lose writes, and is allowed to. `has_copy` says whether a surviving replica or a backup
-    /// still holds data.
+    /// An admin procedure, such as a restore, is about to lose writes, and is allowed to. `has_copy` says whether a
+    /// surviving replica or a backup still holds data.
     Loss { has_copy: bool },
     /// A program made a system call that the simulator does not implement.
     MissingCall { host: usize, call: &'h str },
@@ -261,7 +266,8 @@ impl<'a> World<'a> {
         !self.statuses().any(|status| status.ignores_orders)
     }
 
-    /// Whether this run has clients that change the data on their own schedule, rather than only in plan steps.
+    /// Whether this run has clients that change the data on their own schedule, rather than only in plan steps such as
+    /// `apply`.
     pub fn has_clients(&self) -> bool {
         self.statuses().any(|status| status.changes_data)
     }
@@ -271,12 +277,14 @@ impl<'a> World<'a> {
         self.statuses().any(|status| status.needs_paused_clients)
     }
 
-    /// The number of successful operations, over all workloads, that are not part of any history.
+    /// The number of successful operations, over all workloads, that are not part of any history that a checker
+    /// verifies. The operations of `apply` steps are an example.
     pub fn unrecorded_operations(&self) -> u64 {
         self.statuses().map(|status| status.unrecorded_operations).sum()
     }
 
-    /// The data access of each workload whose data can be read before the final reads.
+    /// Returns the [`DataAccess`] of each workload whose data the script can read before the final reads, for example
+    /// in a `check` step.
     pub fn readable_data(&self) -> impl Iterator<Item = &'a dyn DataAccess> + use<'a> {
         self.workloads().filter_map(Workload::data)
     }

@@ -9,8 +9,8 @@ use crate::{
     spec::operator::{ProcedureAction, ProcedureStep},
 };
 
-/// The next procedure step that removes a node's data or starts a server. It decides whether stopping a server is the
-/// beginning of a failover.
+/// The next step of an admin procedure that removes a node's data or starts a server. It decides whether stopping a
+/// server is the beginning of a failover.
 #[derive(Clone)]
 pub enum NextChange {
     /// A `lose` or `wipe` step destroys the disks of `nodes`. `may_lose` is its `may-lose` key.
@@ -19,8 +19,10 @@ pub enum NextChange {
     StartOrUnknownLoss,
 }
 
-/// Checks whether stopping the servers of `stopped` begins a failover: the procedure next destroys the disk of one of
-/// them, without starting a server first, and may lose writes by that. If so, returns the replicas that will remain.
+/// Checks whether an admin procedure begins a failover by stopping the servers of `stopped`. If so, returns the
+/// replicas that will remain.
+///
+/// It does if it destroys the disk of one of those nodes before it next starts a server, and that step may lose writes.
 pub fn failover_survivors(world: &World<'_>, procedure: &Procedure<'_>, stopped: &[usize]) -> Option<Vec<usize>> {
     let Some(NextChange::Loss { nodes: lost, may_lose }) = next_change(world, procedure) else { return None };
     if !lost.iter().any(|node| stopped.contains(node)) {
@@ -29,22 +31,23 @@ pub fn failover_survivors(world: &World<'_>, procedure: &Procedure<'_>, stopped:
     procedure.losses.survivors_if_lossy(world.machines(), &lost, may_lose)
 }
 
-/// Finds the first `lose`, `wipe` or `start` step after the current step, in this table or in those that called it.
+/// Finds the first `lose`, `wipe` or `start` step that an admin procedure will execute after its current step, in its
+/// own table or in those that called it.
 pub fn next_change(world: &World<'_>, procedure: &Procedure<'_>) -> Option<NextChange> {
     let remaining_steps = &procedure.table.steps[procedure.step_number as usize..];
     first_change_in_steps(world, remaining_steps, procedure.target, &procedure.peers)
         .or_else(|| procedure.next_change_in_callers.clone())
 }
 
-/// Finds the first `lose`, `wipe` or `start` step that would run if an admin table were executed for each of `targets`
-/// in turn.
+/// Finds the first `lose`, `wipe` or `start` step that would run if the `[admin.NAME]` table at `table_index` were
+/// executed for each of `targets` in turn.
 pub fn first_change_in_table(world: &World<'_>, table_index: usize, targets: &[usize]) -> Option<NextChange> {
     let steps = &world.system().operator.admins[table_index].steps;
     targets.iter().find_map(|&target| first_change_in_steps(world, steps, target, &world.machines().peers(target)))
 }
 
-/// Finds the first `lose`, `wipe` or `start` among `steps`, including the tables that they call. `target` and `peers`
-/// are the nodes that `same` and `others` refer to in those steps.
+/// Finds the first `lose`, `wipe` or `start` among the `steps` of an admin procedure, including the tables that they
+/// call. `target` and `peers` are the nodes that `same` and `others` refer to in those steps.
 fn first_change_in_steps(
     world: &World<'_>,
     steps: &[ProcedureStep],

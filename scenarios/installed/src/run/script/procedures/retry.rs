@@ -1,7 +1,7 @@
 //! Retries a procedure step until it succeeds, and reports a step that never does.
 //!
 //! A step that keeps failing can be a bug in the system, or a mistake in the system file. If this run cannot tell
-//! which, it asks for a control run, which executes the same admin table without faults.
+//! which, it asks for a control run, which executes the same `[admin.NAME]` table without faults.
 
 use harness::{event::Text, plan::Nanos};
 use machine::cluster::HostId;
@@ -18,14 +18,15 @@ use crate::{
     spec::operator::ProcedureAction,
 };
 
-/// The delay after the first failed attempt of a procedure step.
+/// The delay after the first failed attempt of a step in an admin procedure.
 const FIRST_DELAY: Nanos = Nanos::millis(250);
 
-/// The limit up to which the delay between two attempts of a procedure step grows.
+/// The limit up to which the delay between two attempts of a step in an admin procedure grows.
 const DELAY_MAX: Nanos = Nanos::secs(2);
 
-/// Calls `attempt` with backoff until it succeeds. If it still fails when the `recovery` timeout after the faults
-/// expires, this reports the procedure's current step as failed for `node`, and stops the run.
+/// Calls `attempt`, which performs the current step of an admin procedure, with backoff until it succeeds. If it still
+/// fails when the `recovery` timeout after the faults expires, this reports the step as failed for `node`, and stops
+/// the run.
 pub fn retry_step<T, E: FrozenText>(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
@@ -35,10 +36,11 @@ pub fn retry_step<T, E: FrozenText>(
     retry_step_with_changing_node(world, procedure, node, |world, _| attempt(world))
 }
 
-/// Calls `attempt` with backoff until it succeeds, or reports the procedure's current step as failed when the
-/// `recovery` timeout after the faults expires.
+/// Calls `attempt`, which performs the current step of an admin procedure, with backoff until it succeeds. If it still
+/// fails when the `recovery` timeout after the faults expires, this reports the step as failed, and stops the run.
 ///
-/// Each attempt may update the node that it is about, which starts as `node`. The log and the report name that node.
+/// `attempt` receives the node to name in the log and the report, which starts as `node`. It may change that node, for
+/// example when the leader moves.
 pub fn retry_step_with_changing_node<T, E: FrozenText>(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
@@ -64,8 +66,9 @@ pub fn retry_step_with_changing_node<T, E: FrozenText>(
     }
 }
 
-/// Records that the procedure's current step failed for `node` until its timeout, and returns the reason to stop the
-/// run. That is a violation if the system is clearly at fault. Otherwise, it requests a control run without faults.
+/// Records that the current step of an admin procedure kept failing for `node` until its timeout, and returns the
+/// reason to stop the run. That is a violation if the system is clearly at fault. Otherwise, it is a request to run the
+/// procedure again without faults, which shows whether the system file is wrong.
 fn report_failed_step(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, error: &impl FrozenText) -> Stop {
     let Procedure { table, invocation, step_number, .. } = *procedure;
     let name = &table.name;
@@ -97,8 +100,9 @@ fn report_failed_step(world: &mut World<'_>, procedure: &Procedure<'_>, node: us
     Stop::NeedsControl(SuspectedMistake { table: Some((control_table, control_node)), mistake })
 }
 
-/// Whether the procedure's current step succeeded earlier in this run, which rules out a mistake in the system file.
-/// For a step that is waiting for the server of `node`, it is enough that a server of that kind has been ready.
+/// Whether the current step of an admin procedure succeeded earlier in this run, which rules out a mistake in the
+/// system file. For a step that is waiting for the server of `node`, it is enough that a server of that kind has been
+/// ready.
 fn has_worked_before(world: &World<'_>, procedure: &Procedure<'_>, node: usize) -> bool {
     // If the plan's step named the node, only an earlier success for the same target counts.
     let required_target = if procedure.invocation.is_node_chosen_by_table { None } else { Some(procedure.target) };
@@ -113,11 +117,11 @@ fn has_worked_before(world: &World<'_>, procedure: &Procedure<'_>, node: usize) 
         && world.servers().kind_has_been_ready(world.core(), node)
 }
 
-/// Whether the current step is a `run` step whose command reached a server from the operator's machine, after earlier
-/// steps of the procedure had succeeded.
+/// Whether a server refused the current step of an admin procedure: it is a `run` step whose command reached a server
+/// from the machine for admin commands, and earlier steps had succeeded.
 ///
-/// The system then refused the command in a state that the procedure itself produced. A control run would reach the
-/// same state, so it could not tell a bug from a mistake.
+/// The system then refused the command in a state that the procedure itself produced. A run without faults would reach
+/// the same state, so it could not tell a bug from a mistake.
 fn was_refused_by_server(world: &World<'_>, procedure: &Procedure<'_>) -> bool {
     let is_remote_command =
         matches!(&procedure.current_step().action, ProcedureAction::Run(command) if !command.is_local);

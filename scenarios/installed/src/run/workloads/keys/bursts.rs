@@ -1,4 +1,5 @@
-//! Generates the random key operations for clients that take orders from the run.
+//! Generates the random key operations for the clients that let the run choose their operations. The run sends those in
+//! batches, which are called *orders*.
 //!
 //! Operations come in *bursts*: a client performs several back to back, and then pauses. If the plan sets the `pace`
 //! knob, all clients start their bursts at the same times, which are called *rounds*.
@@ -18,22 +19,26 @@ use crate::{
     spec::{Installed, kernel, knobs, machines::Machines},
 };
 
-/// A client with fewer unfinished orders than this receives its next round, however far away that round is.
+/// A client with fewer unfinished orders (batches of operations) than this receives its next burst of operations,
+/// however far in the future that burst starts.
 const QUEUED_ORDERS_MIN: u32 = 3;
 
-/// A client with this many unfinished orders receives no more. If it is too slow for the pace, it skips rounds.
+/// A client with this many unfinished orders (batches of operations) receives no more. If it is too slow for the `pace`
+/// knob, it skips bursts.
 const QUEUED_ORDERS_MAX: u32 = 64;
 
-/// The number of most recent writes whose keys are remembered, so that reads in rounds can prefer those keys.
+/// The number of most recent writes whose keys are remembered. With the `pace` knob, reads prefer those keys.
 const RECENT_WRITES_MAX: usize = 16;
 
-/// The random pause between two rounds has an upper bound that shrinks with the `pace` knob, but never below this.
+/// With the `pace` knob, all clients pause for the same random time between two bursts of operations. The upper bound
+/// for that pause shrinks as the pace grows, but never below this.
 const ROUND_PAUSE_BOUND_MIN: Nanos = Nanos::millis(2);
 
 /// The relative frequency of writes among the generated operations.
 const WRITE_WEIGHT: usize = 5;
 
-/// The relative frequency of writes while the `fill` knob still asks for full-size values. Almost nothing else happens.
+/// The relative frequency of writes while the plan's `fill` knob asks for full-size values at the start of a run. It is
+/// so high that almost nothing else happens.
 const FILL_WRITE_WEIGHT: usize = 200;
 
 /// The relative frequency of reads among the generated operations.
@@ -66,7 +71,7 @@ pub struct BurstGenerator {
     removal_weight: usize,
     /// The size in bytes up to which values are padded, or 0 for no padding.
     value_size_max: u64,
-    /// The number of keys that take turns receiving most operations of a round, if the plan has such hot keys.
+    /// The `hot-keys` knob, unless it is 0: the number of keys that take turns receiving most operations of a round.
     hot_key_count: Option<u64>,
     /// The number of the key that receives most operations of the round being generated.
     hot_key: Option<u64>,
@@ -92,7 +97,7 @@ pub struct FaultPhase {
     pub length: Nanos,
 }
 
-/// The client for which [`BurstGenerator::next_round`] generates orders.
+/// The client for which [`BurstGenerator::next_round`] generates the next burst of operations.
 #[derive(Clone, Copy)]
 pub struct RoundClient<'a> {
     pub index: usize,
@@ -100,12 +105,13 @@ pub struct RoundClient<'a> {
     pub kinds: &'a [KeyOperation],
     /// The names of the nodes that its requests may go to.
     pub reachable_nodes: &'a [String],
-    /// The number of orders that it received and has not finished.
+    /// The number of orders (batches of operations) that it received and has not finished.
     pub unfinished_orders: u32,
 }
 
 impl FaultPhase {
-    /// Returns the Unix time in seconds, as orders state it, of the instant `offset_ns` after the start of the phase.
+    /// Converts the instant `offset_ns` after the start of the fault phase to a Unix time in seconds, the form in which
+    /// clients receive start times and deadlines.
     fn unix_time(self, machines: &Machines<'_>, offset_ns: u64) -> f64 {
         ns_to_seconds(machines.system.date_ns) + ns_to_seconds(self.began_ns) + ns_to_seconds(offset_ns)
     }
@@ -157,18 +163,20 @@ impl BurstGenerator {
         }
     }
 
-    /// The number of processes that share the work of each client in the system file.
+    /// The number of processes that share the work of each client in the system file. It is 1 unless the plan's `crowd`
+    /// knob adds more.
     pub fn processes_per_client(&self) -> usize {
         self.processes_per_client as usize
     }
 
-    /// Whether all clients start their bursts at the same times, instead of pausing independently.
+    /// Whether all clients start their bursts of operations at the same times, instead of pausing independently.
     pub fn uses_rounds(&self) -> bool {
         self.pace > 0
     }
 
-    /// Generates the two orders for a client's next round: one that waits until the round starts, and one with the
-    /// operations. Returns `None` if the client has enough orders queued, or if no round is left in the fault phase.
+    /// Generates a client's share of the next round, in which all clients perform a burst of operations at the same
+    /// time. Returns two orders for the client: one that waits until the round starts, and one with the operations.
+    /// Returns `None` if the client has enough orders queued, or if no round is left in the fault phase.
     pub fn next_round(
         &mut self,
         machines: &Machines<'_>,
@@ -216,11 +224,13 @@ impl BurstGenerator {
         Some([wait, burst])
     }
 
-    /// Changes a client's requests so that all clients race to replace the same value.
+    /// Changes a client's requests for one round (a burst that all clients start together), so that all clients race to
+    /// replace the same value.
     ///
     /// Client 0 writes that value at the end of each even round. In the odd round that follows, every client begins
     /// with a compare-and-set that expects it.
     fn add_cas_race(&mut self, requests: &mut Vec<Request>, client: usize, round: u64, hot_key_count: u64) {
+        // This is the round itself if it is odd, and otherwise the next one.
         let race_round = round | 1;
         let node = requests[0].node.clone();
         let key = key_name(race_round % hot_key_count);
@@ -241,8 +251,8 @@ impl BurstGenerator {
         }
     }
 
-    /// Returns when a round starts, in nanoseconds since the fault phase began. The time is chosen at random on first
-    /// use, and is then the same for all clients.
+    /// Returns when a round (a burst of operations that all clients start together) starts, in nanoseconds since the
+    /// fault phase began. The time is chosen at random on first use, and is then the same for all clients.
     fn round_start_ns(&mut self, round: usize) -> u64 {
         while self.round_starts_ns.len() <= round {
             let operations_per_round = self.burst_length * self.processes_per_client;
@@ -269,7 +279,8 @@ impl BurstGenerator {
         value
     }
 
-    /// Reserves a key that no other operation will write. Returns `None` if all such keys are taken.
+    /// Reserves a key that no other operation will write, so that no later write can hide the loss of its value.
+    /// Returns `None` if all such keys are taken.
     pub fn take_write_once_key(&mut self) -> Option<String> {
         if self.write_once_keys_taken >= self.write_once_keys {
             return None;
@@ -279,8 +290,8 @@ impl BurstGenerator {
         Some(key)
     }
 
-    /// Generates one order for a client: a random pause, followed by at least one operation of the given `kinds`. The
-    /// client drops whatever is left of it when the fault phase ends.
+    /// Generates one order (a batch of operations) for a client: a random pause, followed by at least one operation of
+    /// the given `kinds`. The client drops whatever is left of it when the fault phase ends.
     pub fn next_burst(
         &mut self,
         machines: &Machines<'_>,
@@ -308,6 +319,7 @@ impl BurstGenerator {
         let node_names = machines.names_of(data_nodes);
 
         let mut requests = Vec::new();
+        // After each operation, the burst ends with a chance of 1 in `burst_length`.
         while requests.is_empty() || !self.stream.ratio(1, self.burst_length) {
             let kind = *self.stream.pick(&weighted_kinds).expect("the client has an operation");
             let key = self.choose_key(kind, write_once_quota);
@@ -320,7 +332,7 @@ impl BurstGenerator {
         Order { start: OrderStart::Pause(ns_to_seconds(pause_ns)), until, requests }
     }
 
-    /// The relative frequency with which the next burst uses a kind of operation.
+    /// The relative frequency with which the next burst of random operations uses this kind of operation.
     fn weight(&self, kind: KeyOperation) -> usize {
         match kind {
             KeyOperation::Write if self.value_count < self.fill_values => FILL_WRITE_WEIGHT,
@@ -331,8 +343,9 @@ impl BurstGenerator {
         }
     }
 
-    /// Picks the key for an operation: a write-once key, a recently written key, the round's hot key, or any other.
-    /// `write_once_quota` is the number of write-once keys that may have been taken before this one.
+    /// Picks the key for an operation: one that is written only once, a recently written one, the one that all clients
+    /// currently favour, or any other. A new write-once key is used only if at most `write_once_quota` were taken so
+    /// far.
     fn choose_key(&mut self, kind: KeyOperation, write_once_quota: u64) -> String {
         let wants_write_once =
             kind == KeyOperation::Write && self.write_once_keys_taken <= write_once_quota && self.stream.ratio(1, 2);
@@ -368,8 +381,8 @@ impl BurstGenerator {
         RequestAction::Key { kind, key, value: Some(value), old }
     }
 
-    /// Generates, up front, about as many operations as a client performs in a whole run. The orders have no pauses and
-    /// no deadlines.
+    /// Generates, up front, about as many operations as a client performs in a whole run, for `bench` on the real
+    /// kernel. The orders (batches of operations) have no pauses and no deadlines.
     pub fn orders_for_whole_run(
         &mut self,
         machines: &Machines<'_>,

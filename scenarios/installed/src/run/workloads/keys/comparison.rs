@@ -23,24 +23,24 @@ use crate::{
     spec::settings::StoredData,
 };
 
-/// A comparison of the machines' keys with the acknowledged writes, which a `check` step or a sweep repeats while
-/// replicas lag.
+/// A comparison of the machines' keys with the acknowledged writes. A `check` or `sweep` step repeats it while replicas
+/// lag.
 struct KeyComparison {
-    occasion: ComparisonPurpose,
+    purpose: ComparisonPurpose,
     method: ReadMethod,
     reader: ReplicaReader,
 }
 
 /// Prepares to compare the machines' keys with the acknowledged writes. Returns `None` if no key operation was
 /// recorded, or if there is no way to read the keys.
-pub fn begin(world: &World<'_>, occasion: ComparisonPurpose) -> Option<Box<dyn Comparison>> {
+pub fn begin(world: &World<'_>, purpose: ComparisonPurpose) -> Option<Box<dyn Comparison>> {
     let config = &world.system().client;
     let data_nodes = world.machines().data_nodes();
-    if !key_clients(world).has_history() || (occasion == ComparisonPurpose::Check && data_nodes.is_empty()) {
+    if !key_clients(world).has_history() || (purpose == ComparisonPurpose::Check && data_nodes.is_empty()) {
         return None;
     }
 
-    let can_read = match occasion {
+    let can_read = match purpose {
         ComparisonPurpose::Check => key_clients(world).check_reader().is_some(),
         ComparisonPurpose::Sweep => key_clients(world).any_supports(KeyOperation::Read) || config.read.is_some(),
     };
@@ -52,9 +52,9 @@ pub fn begin(world: &World<'_>, occasion: ComparisonPurpose) -> Option<Box<dyn C
         return None;
     };
     let nodes =
-        if occasion == ComparisonPurpose::Check { nodes_for_check_step(world.core(), &method) } else { data_nodes };
+        if purpose == ComparisonPurpose::Check { nodes_for_check_step(world.core(), &method) } else { data_nodes };
     let reader = ReplicaReader::new(&method, nodes);
-    Some(Box::new(KeyComparison { occasion, method, reader }))
+    Some(Box::new(KeyComparison { purpose, method, reader }))
 }
 
 /// Chooses the nodes whose keys a `check` step reads.
@@ -68,13 +68,14 @@ fn nodes_for_check_step(core: &Core<'_>, method: &ReadMethod) -> Vec<usize> {
         return data_nodes;
     }
     let starts: u32 = data_nodes.iter().map(|node| core.start_count(*node)).sum();
+    // 60 is divisible by each cluster size up to 6, so the seed picks each of those nodes equally often.
     let rotation = (core.plan.seed % 60 + u64::from(starts)) as usize;
     vec![data_nodes[rotation % data_nodes.len()]]
 }
 
 impl Comparison for KeyComparison {
     fn query(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
-        let from = match self.occasion {
+        let from = match self.purpose {
             ComparisonPurpose::Check => ReadFrom::Operator,
             ComparisonPurpose::Sweep => ReadFrom::Client { restarts_on_failure: true },
         };
@@ -89,8 +90,9 @@ impl Comparison for KeyComparison {
             ReplicaCheck::Wrong(index) => index,
         };
 
-        // A sweep only looks for suspects, but in a `check` step the checkers must see the wrong replica.
-        if self.occasion == ComparisonPurpose::Check {
+        // A sweep leaves it to a separate run to report wrong data. But in a `check` step, the checkers must see the
+        // wrong replica.
+        if self.purpose == ComparisonPurpose::Check {
             self.reader.record_shards(world);
             record_differences(world, &replicas);
             let (node, contents) = &replicas[wrong_index];

@@ -2,13 +2,13 @@
 //!
 //! The keys come from the user's `dump` command, or from one read per key. They are compared between the machines, and
 //! with the *ledger*, which knows the values that each key may have after the clients' operations. That comparison only
-//! decides whether to read again. The callers record the contents as facts, and the checkers report any violation.
+//! decides whether to read again. The callers record the contents as events, and the checkers report any violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{client_id, key_clients, key_clients_mut, requests::query_client};
+use super::{client_id, key_clients, key_clients_mut, requests::obtain_query_client};
 use crate::{
     check::{
         ledger::{Contents, INVENTED, encode_entries, normalize_value},
@@ -27,7 +27,7 @@ use crate::{
             commands::client_shell_program,
         },
         script::requests::{QueryError, request_batch},
-        world::World,
+        world::{FIRST_CLIENT, WHOLE_SYSTEM, World},
     },
     spec::{obligations::ObligationKind, settings::StoredData, terms::CoverageGap},
 };
@@ -40,7 +40,7 @@ const READ_RETRIES_MAX: u32 = 2;
 pub enum ReadMethod {
     /// Runs the user's `dump` command, which prints all keys.
     Dump,
-    /// Orders a client to read these keys one by one.
+    /// Has a client read these keys one by one.
     EachKey(BTreeSet<String>),
 }
 
@@ -59,7 +59,7 @@ impl ReadMethod {
 pub enum ReadFrom {
     /// A client machine. With `restarts_on_failure`, a failed read is retried by a new client with new connections.
     Client { restarts_on_failure: bool },
-    /// The operator's machine, which keeps running while a `check` step pauses the client machines.
+    /// The machine for admin commands, which keeps running while a `check` step pauses the client machines.
     Operator,
 }
 
@@ -111,8 +111,8 @@ struct NodeProgress {
     keys_to_read: BTreeSet<String>,
 }
 
-/// Reads all nodes that store data until they agree and contain every acknowledged write, for at most the recovery
-/// time, which replicas may need to catch up. Stops early at a value that lag cannot explain.
+/// Reads the keys of all nodes that store data, again and again, until the nodes agree and contain every acknowledged
+/// write. Replicas have the `recovery` timeout to catch up. Stops early at a value that lag cannot explain.
 ///
 /// Returns the result of the last attempt: the replicas, correct or not, or the error of a node that did not respond.
 pub fn read_until_converged(
@@ -137,6 +137,7 @@ pub fn read_until_converged(
 }
 
 impl ReplicaReader {
+    /// Prepares to read the keys of `nodes`. It reads nothing yet.
     pub fn new(method: &ReadMethod, nodes: Vec<usize>) -> Self {
         let keys = match method {
             ReadMethod::Dump => BTreeSet::new(),
@@ -146,7 +147,8 @@ impl ReplicaReader {
         Self { nodes: nodes.into_iter().map(unread).collect() }
     }
 
-    /// Makes one attempt to read each node's keys, and stops at the first node that does not respond.
+    /// Makes one attempt to read each node's keys, and stops at the first node that does not respond. The inner error
+    /// names that node.
     pub fn read(
         &mut self,
         world: &mut World<'_>,
@@ -161,8 +163,8 @@ impl ReplicaReader {
         Ok(Ok(()))
     }
 
-    /// Compares the replicas that were read with each other and with the clients' writes. If they may just be lagging,
-    /// marks the affected keys to be read again.
+    /// Compares the replicas that were read with each other and with the clients' writes. Returns their contents, and
+    /// the result. If they may just be lagging, it marks the affected keys to be read again.
     pub fn compare(&mut self, world: &World<'_>, method: &ReadMethod) -> (Replicas, ReplicaCheck) {
         let config = &world.system().client;
         let are_reads_linearizable = config.is_linearizable && matches!(method, ReadMethod::EachKey(_));
@@ -189,6 +191,7 @@ impl ReplicaReader {
                 if has_paused_write(&key) {
                     continue;
                 }
+                // Lag cannot explain a value that no client wrote.
                 if !may_lag || violation.rule == INVENTED {
                     return (replicas, ReplicaCheck::Wrong(index));
                 }
@@ -196,7 +199,7 @@ impl ReplicaReader {
             }
         }
 
-        // A key that is on fewer machines than `copies` requires may still be replicating.
+        // A key that is on fewer machines than the `copies` setting requires may still be replicating.
         if let Some(shards) = self.shards_fact(world).as_ref().and_then(Shards::from_fact) {
             world
                 .recorder()
@@ -211,7 +214,7 @@ impl ReplicaReader {
     }
 
     /// Returns the contents that were read from each node. The keys that a shard lacks are filled in from the other
-    /// shards, because the ledger checks full replicas.
+    /// shards, because the comparison with the acknowledged writes expects full replicas.
     fn replicas(&self, world: &World<'_>) -> Replicas {
         let is_shard = |node: usize| world.system().nodes[node].stores == StoredData::Part;
         let shards = self.nodes.iter().filter(|(node, _)| is_shard(**node));
@@ -234,15 +237,15 @@ impl ReplicaReader {
             let configured_replicas = world.system().client.replicas_min;
             world.obligations().meet(ObligationKind::ReplicaCount.named(&configured_replicas.to_string()));
         }
-        world.record_fact(0, fact);
+        world.record_fact(WHOLE_SYSTEM, fact);
     }
 
     /// Builds the event that lists the keys that each machine itself returned, and the number of machines that must
     /// store each key. Returns `None` if none of the nodes is a shard.
     fn shards_fact(&self, world: &World<'_>) -> Option<Fact> {
         let core = world.core();
-        let entries_of_nodes = |holds: StoredData| -> Vec<(String, Entries)> {
-            let nodes = self.nodes.iter().filter(|(node, _)| core.system.nodes[**node].stores == holds);
+        let entries_of_nodes = |stores: StoredData| -> Vec<(String, Entries)> {
+            let nodes = self.nodes.iter().filter(|(node, _)| core.system.nodes[**node].stores == stores);
             nodes.map(|(node, progress)| (core.machine_name(*node), encode_entries(&progress.contents))).collect()
         };
         let shards = entries_of_nodes(StoredData::Part);
@@ -293,8 +296,8 @@ pub fn known_keys(world: &World<'_>) -> BTreeSet<String> {
     world.recorder().with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect())
 }
 
-/// Reads one node's keys into `progress`. If a client succeeds without ever contacting that node, the run's summary
-/// lists the node's replica as not checked.
+/// Reads one node's keys into `progress`. The inner error says why that failed. If a client succeeds without ever
+/// contacting that node, the run's summary lists the node's replica as not checked.
 fn read_node(
     world: &mut World<'_>,
     node: usize,
@@ -331,8 +334,8 @@ fn read_node(
     Ok(result)
 }
 
-/// Orders a client to read the remaining keys of `progress` through `node`, and stores their values there. The reads
-/// are not added to the history. Gives up after too many failures in a row.
+/// Has a client read the remaining keys of `progress` through `node`, and stores their values there. The reads are not
+/// added to the history. Gives up after too many failures in a row.
 fn read_each_key(
     world: &mut World<'_>,
     node: usize,
@@ -349,7 +352,7 @@ fn read_each_key(
     while !progress.keys_to_read.is_empty() {
         let client = match from {
             ReadFrom::Client { restarts_on_failure } => {
-                query_client(world, KeyOperation::Read, restarts_on_failure && failures > 0)?
+                obtain_query_client(world, KeyOperation::Read, restarts_on_failure && failures > 0)?
             }
             ReadFrom::Operator => {
                 key_clients(world).check_reader().filter(|client| !world.clients().get(client_id(*client)).is_gone())
@@ -376,6 +379,7 @@ fn read_each_key(
                 Err(_) => failures += 1,
             }
         }
+        // Only the clients of the system file go back to being recorded.
         let is_configured_client = client < world.system().client.count as usize;
         key_clients_mut(world).set_recorded(client, is_configured_client);
     }
@@ -390,13 +394,14 @@ pub fn run_dump(world: &mut World<'_>, node: usize) -> Result<Result<String, Com
 /// Runs the user's `dump` command for `node` on the simulated machine `host`, and returns its output.
 pub fn run_dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Result<String, CommandError>, Stop> {
     let command = world.system().client.dump.as_ref().expect("the system file has the command");
-    let mut program = client_shell_program(world.machines(), command, 0);
+    let mut program = client_shell_program(world.machines(), command, FIRST_CLIENT);
     program.environment.push(("NODE".to_owned(), world.machine_name(node)));
     world.run_command(host, &program, CLIENT_RESPONSE_TIMEOUT)
 }
 
-/// Parses the output of `dump`, in which each line is either `KEY VALUE` or a JSON object. Keys with an empty value
-/// count as missing. Stops the run if a client wrote a value with a line break, and the output is not all JSON.
+/// Parses the output of the user's `dump` command into keys and values. Each line is either `KEY VALUE` or a JSON
+/// object. Keys with an empty value count as missing. Stops the run if a client wrote a value with a line break, and
+/// the output is not all JSON.
 pub fn parse_dump(world: &World<'_>, output: &str) -> Result<Contents, Stop> {
     world.recorder().with_state(|ledger| {
         let known_keys = ledger.keys();
@@ -425,7 +430,7 @@ pub fn parse_dump(world: &World<'_>, output: &str) -> Result<Contents, Stop> {
     })
 }
 
-/// Parses a `dump` line of the form `{"key": …, "value": …}`. Returns `None` for any other line.
+/// Parses a `dump` line of the form `{"key": …, "value": …}` into its key and value. Returns `None` for any other line.
 fn parse_json_entry(line: &str) -> Option<(String, String)> {
     if !line.trim_start().starts_with('{') {
         return None;
@@ -434,8 +439,9 @@ fn parse_json_entry(line: &str) -> Option<(String, String)> {
     Some((json_to_text(entry.get("key")?), json_to_text(entry.get("value")?)))
 }
 
-/// Splits a `dump` line of the form `KEY VALUE`. A key may contain spaces, so the split comes after the longest of the
-/// `known_keys` that the line starts with, or else at the first space or tab. The value keeps that separator.
+/// Splits a `dump` line of the form `KEY VALUE` into its key and value. A key may contain spaces, so the split comes
+/// after the longest of the `known_keys` that the line starts with, or else at the first space or tab. The value keeps
+/// that separator.
 ///
 /// Values can be long, so only the first `key_len_max` bytes are searched for a known key.
 fn split_text_entry(line: &str, known_keys: &BTreeSet<&str>, key_len_max: usize) -> (String, String) {
@@ -461,7 +467,8 @@ mod tests {
             ("unknown key x", "unknown", " key x"),
             ("ééé", "ééé", ""),
         ] {
-            assert_eq!(split_text_entry(line, &known_keys, 3), (key.to_owned(), value.to_owned()), "{line}");
+            let key_len_max = 3;
+            assert_eq!(split_text_entry(line, &known_keys, key_len_max), (key.to_owned(), value.to_owned()), "{line}");
         }
     }
 }

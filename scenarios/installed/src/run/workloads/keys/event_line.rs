@@ -18,7 +18,9 @@ use crate::{
 enum Type {
     Invoke,
     Ok,
+    /// The operation definitely had no effect.
     Fail,
+    /// The outcome is unknown, as after a timeout.
     Info,
 }
 
@@ -47,7 +49,7 @@ pub struct Line {
 
 impl Line {
     /// Returns the outcome that this line reports, or `None` if it reports the start of an operation.
-    pub fn answer(&self) -> Option<Completion> {
+    pub fn completion(&self) -> Option<Completion> {
         match self.kind {
             Type::Invoke => None,
             Type::Ok => Some(Completion::Ok),
@@ -74,7 +76,7 @@ fn deserialize_present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Res
 /// Parses a line of a client's output as the start or the end of an operation. Returns `None` for any other output,
 /// and stops the run if the line looks like a malformed event.
 pub fn parse(line: &str) -> Result<Option<Line>, Stop> {
-    // These lines are so frequent that failing to parse them would slow the run down.
+    // These frequent lines are never events. Skip them early, because a failed parse is slow.
     if matches!(line, "" | r#"{"reenact": "done"}"# | r#"{"reenact":"done"}"#) {
         return Ok(None);
     }

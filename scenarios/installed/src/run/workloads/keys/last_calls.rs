@@ -7,7 +7,7 @@ use harness::plan::Nanos;
 use super::{
     bursts::key_name,
     key_clients,
-    requests::{query_client, request_cas, request_on_any_node},
+    requests::{obtain_query_client, request_cas, request_on_any_node},
 };
 use crate::{
     client::orders::KeyOperation,
@@ -38,14 +38,17 @@ pub fn check_remaining_operations(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Makes one attempt at an operation on key 0, after writing that key if the client can. Returns [`Failed::Before`] if
-/// no client is available or that write fails, because the operation itself is then not to blame.
+/// Makes one attempt at an operation of this `kind` after the faults, on the key `k0`. It first writes that key if the
+/// client can. Returns [`CallFailure::Preparation`] if no client is available or that write fails, because the
+/// operation itself is then not to blame.
+///
+/// `wants_new_connections` restarts the user's client program first.
 fn attempt_operation(
     world: &mut World<'_>,
     kind: KeyOperation,
     wants_new_connections: bool,
 ) -> Result<Result<(), CallFailure<OperationError>>, Stop> {
-    let client = query_client(world, kind, wants_new_connections)?;
+    let client = obtain_query_client(world, kind, wants_new_connections)?;
     let Some(client) = client.filter(|client| key_clients(world).supports(*client, kind)) else {
         return Ok(Err(CallFailure::Preparation));
     };

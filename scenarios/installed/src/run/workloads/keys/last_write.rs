@@ -7,7 +7,7 @@ use super::{
     contents::{ReadError, is_allowed_value, parse_dump, run_dump},
     key_clients, key_clients_mut,
     programs::client_program,
-    requests::{query_client, request_on_any_node, request_on_node},
+    requests::{KEEP_CONNECTIONS, obtain_query_client, request_on_any_node, request_on_node},
     state::{KeyClients, operation_counts},
     sufficiency::has_acknowledged_write,
 };
@@ -25,7 +25,7 @@ use crate::{
             recovery::report_no_recovery,
             requests::{kill_client, request_one},
         },
-        world::World,
+        world::{FIRST_CLIENT, World},
     },
     spec::obligations::ObligationKind,
 };
@@ -82,12 +82,13 @@ pub fn check_final_write(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Writes a new value to key 0, and waits until some node returns it. Each of the two parts is retried for the recovery
-/// time. The write is added to the history, but the reads are not.
+/// Writes a new value to the key `k0` after the faults, and waits until some node returns it. The write and the read
+/// are each retried for the `recovery` timeout. The write is added to the history that the checkers see, but the reads
+/// are not.
 fn write_and_read_back(world: &mut World<'_>) -> Result<Result<(), LastWriteError>, Stop> {
     let key = key_name(0);
     let write = |world: &mut World<'_>, is_late| {
-        let writer = query_client(world, KeyOperation::Write, is_late)?.expect("a client can write");
+        let writer = obtain_query_client(world, KeyOperation::Write, is_late)?.expect("a client can write");
         key_clients_mut(world).set_recorded(writer, true);
         request_on_any_node(world, writer, KeyOperation::Write, &key)
     };
@@ -96,9 +97,9 @@ fn write_and_read_back(world: &mut World<'_>) -> Result<Result<(), LastWriteErro
         Err(error) => return Ok(Err(LastWriteError::Write(error))),
     };
 
-    let can_read = query_client(world, KeyOperation::Read, false)?.is_some();
+    let can_read = obtain_query_client(world, KeyOperation::Read, KEEP_CONNECTIONS)?.is_some();
     world.retry(|world, is_late| {
-        let reader = if can_read { query_client(world, KeyOperation::Read, is_late)? } else { None };
+        let reader = if can_read { obtain_query_client(world, KeyOperation::Read, is_late)? } else { None };
         if let Some(reader) = reader {
             key_clients_mut(world).set_recorded(reader, false);
         }
@@ -116,7 +117,7 @@ fn write_and_read_back(world: &mut World<'_>) -> Result<Result<(), LastWriteErro
             }
         }
 
-        // An earlier write that got no response may have taken effect after this one. It cannot do so twice, so write
+        // An earlier write that got no response may have overwritten this one. It cannot take effect twice, so write
         // again.
         if may_be_overwritten && let Ok(value) = write(world, is_late)? {
             written_values.push(value);
@@ -149,7 +150,7 @@ fn read_value(
 /// Most generated `cas` operations expect the latest value, so they would also succeed without a comparison. The system
 /// has recovered at this point, so a rejection is evidence of a comparison, and not the effect of a fault.
 fn try_mismatching_cas(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(client) = query_client(world, KeyOperation::Cas, false)? else { return Ok(()) };
+    let Some(client) = obtain_query_client(world, KeyOperation::Cas, KEEP_CONNECTIONS)? else { return Ok(()) };
     key_clients_mut(world).set_recorded(client, true);
     world.obligations().declare(ObligationKind::Comparison.named(""));
 
@@ -174,8 +175,9 @@ fn failed_cas_count(world: &World<'_>) -> Option<u64> {
     Some(counts.failed)
 }
 
-/// Gets a final write from a client program that chooses its own operations, by restarting it with new seeds until one
-/// of its writes succeeds or the recovery time is over.
+/// Makes a final write happen with a client program that chooses its own operations. It restarts the program with new
+/// seeds until one of its writes succeeds, or the `recovery` timeout expires. The inner error is that of the last
+/// attempt.
 ///
 /// These operations are not added to the history, because the program may assume that it starts with an empty system.
 /// If it never completes a write, even a failed one, the run stops without a verdict.
@@ -184,11 +186,11 @@ fn rerun_program_until_write(world: &mut World<'_>) -> Result<Result<(), Operati
     let mut has_tried_to_write = false;
     let result = world.retry(|world, _| {
         attempts += 1;
-        let mut program = client_program(world.machines(), 0);
+        let mut program = client_program(world.machines(), FIRST_CLIENT);
         let seed = world.plan().seed.wrapping_add(attempts).to_string();
         program.environment.extend([("SECONDS_TO_RUN".to_owned(), "2".to_owned()), ("SEED".to_owned(), seed)]);
         let (state, mut context) = world.state_with_context::<KeyClients>();
-        let client = state.start(&mut context, 0, program)?;
+        let client = state.start(&mut context, FIRST_CLIENT, program)?;
         let id = client_id(client);
 
         let until_ns = world.deadline_after(CLIENT_RESPONSE_TIMEOUT);

@@ -24,8 +24,8 @@ pub fn client_program(machines: &Machines<'_>, number: usize) -> Program {
     }
 }
 
-/// Returns the program for a key-value client that `bench` runs on the real kernel. No simulated run sends orders
-/// there, so the built-in client receives all of its operations up front.
+/// Returns the program for a key-value client that `bench` runs on the real kernel. No simulated run can send it
+/// operations there, so the built-in client receives all of its operations up front.
 pub fn standalone_client_program(machines: &Machines<'_>, number: usize) -> Program {
     if machines.system.client.command.is_some() {
         return client_program(machines, number);
@@ -36,7 +36,8 @@ pub fn standalone_client_program(machines: &Machines<'_>, number: usize) -> Prog
 }
 
 /// Returns Reenact's built-in client, which performs key operations by running the `write`, `read`, `remove` and `cas`
-/// commands of `[client]`. `orders` are built into the program, and are empty if the run sends the orders.
+/// commands of `[client]`. `orders` are batches of operations that are built into the program. They are empty if the
+/// run sends the operations instead.
 pub fn shell_command_client(machines: &Machines<'_>, number: usize, orders: Vec<Order>) -> Program {
     builtin_client_program(machines, number, ClientCommands::Keys(shell_commands(machines)), Some(orders))
 }

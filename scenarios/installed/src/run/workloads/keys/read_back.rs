@@ -6,7 +6,7 @@
 use super::{
     contents::{ReadFrom, ReadMethod, ReplicaReader, is_allowed_value},
     key_clients,
-    requests::{query_client, request_on_node},
+    requests::{KEEP_CONNECTIONS, obtain_query_client, request_on_node},
 };
 use crate::{
     check::ledger::{Contents, encode_entries, normalize_value},
@@ -22,7 +22,8 @@ use crate::{
 /// Reads each key of a sharded system through a client, retrying wrong and failed reads for the recovery time, and
 /// passes the last values to the checkers. Reports a violation if a read still fails.
 ///
-/// Does nothing for a system without shards, or without `dump`, where the final reads already went through a client.
+/// Does nothing for a system without shards. It also does nothing without `dump`, because the final reads then already
+/// went through a client.
 pub fn check_sharded_reads(world: &mut World<'_>) -> Result<(), Stop> {
     let is_shard = |node: &usize| world.system().nodes[*node].stores == StoredData::Part;
     let shards: Vec<usize> = world.machines().data_nodes().into_iter().filter(is_shard).collect();
@@ -30,7 +31,7 @@ pub fn check_sharded_reads(world: &mut World<'_>) -> Result<(), Stop> {
         return Ok(());
     }
 
-    let reader = query_client(world, KeyOperation::Read, false)?;
+    let reader = obtain_query_client(world, KeyOperation::Read, KEEP_CONNECTIONS)?;
     let can_read = reader.is_some_and(|reader| key_clients(world).supports(reader, KeyOperation::Read));
     let keys = if can_read { keys_correct_in_dumps(world)? } else { None };
     let Some(mut remaining_keys) = keys else {
@@ -42,7 +43,7 @@ pub fn check_sharded_reads(world: &mut World<'_>) -> Result<(), Stop> {
     let mut last_error = None;
     // The checker reports the values that stay wrong, so it does not matter here whether the retries succeed.
     let _ = world.retry(|world, is_late| {
-        let reader = query_client(world, KeyOperation::Read, is_late)?.expect("a client can read");
+        let reader = obtain_query_client(world, KeyOperation::Read, is_late)?.expect("a client can read");
         last_error = None;
         for key in std::mem::take(&mut remaining_keys) {
             match read_through_each_shard(world, reader, &key, &shards)? {
@@ -101,7 +102,7 @@ fn keys_correct_in_dumps(world: &mut World<'_>) -> Result<Option<Vec<String>>, S
     Ok(Some(correct_keys))
 }
 
-/// Reads `key` once with each shard as `$NODE`, and returns the most significant reply.
+/// Reads `key` once with each shard as `$NODE`, and returns the reply that matters most to the checker.
 ///
 /// A shard may lack the key or refuse the read, but must not return a wrong value. So a wrong value outranks a correct
 /// one, which outranks a missing key, which outranks an error.

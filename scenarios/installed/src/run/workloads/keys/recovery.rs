@@ -8,7 +8,7 @@ use super::{
     client_id,
     contents::{ReadMethod, known_keys, read_until_converged, record_differences},
     key_clients,
-    requests::query_client,
+    requests::{KEEP_CONNECTIONS, obtain_query_client},
     state::KeyClients,
 };
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
             recovery::{remove_if_damaged, report_no_recovery},
             requests::QueryError,
         },
-        world::World,
+        world::{FIRST_CLIENT, WHOLE_SYSTEM, World},
     },
     spec::obligations::ObligationKind,
 };
@@ -48,8 +48,8 @@ impl FrozenText for VerifyError {
     }
 }
 
-/// Waits until every key-value client has exited or finished its orders. If one is still busy after the client timeout
-/// plus the recovery time, stops the run without a verdict.
+/// Waits until every key-value client has exited or finished the operations that the run sent it. If one is still busy
+/// after the client timeout plus the `recovery` timeout, stops the run without a verdict.
 pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
     let system = world.system();
     // If the fault phase ended early, the clients' last orders may still last until its planned end.
@@ -110,37 +110,39 @@ pub fn check_final_contents(world: &mut World<'_>) -> Result<(), Stop> {
     }
 }
 
-/// Chooses between `dump` and one read per key for the final reads, and may start a client for the latter. Returns
-/// `None` if there are no keys to check, or no way to read them.
+/// Chooses how the final reads fetch the data: with the user's `dump` command, or else with one read per key, for which
+/// it may start a client. Returns `None` if there are no keys to check, or no way to read them.
 fn final_read_method(world: &mut World<'_>) -> Result<Option<ReadMethod>, Stop> {
     let config = &world.system().client;
     if config.dump.is_some() {
         return Ok(config.has_program().then_some(ReadMethod::Dump));
     }
-    if !key_clients(world).has_history() || query_client(world, KeyOperation::Read, false)?.is_none() {
+    if !key_clients(world).has_history() || obtain_query_client(world, KeyOperation::Read, KEEP_CONNECTIONS)?.is_none()
+    {
         return Ok(None);
     }
 
     let mut keys = known_keys(world);
     // A program that chooses its own operations also has its own key names.
-    if key_clients(world).takes_orders(0) {
+    if key_clients(world).takes_orders(FIRST_CLIENT) {
         keys.extend((0..config.keys).rev().take(UNUSED_KEYS_TO_READ).map(key_name));
     }
     Ok(Some(ReadMethod::EachKey(keys)))
 }
 
-/// Tells the key-value clients that take orders to exit, and waits for them. With `linearizable = true`, it then tells
-/// the checker that the history is complete.
+/// Tells the key-value clients that receive their operations from the run to exit, and waits for them. With
+/// `linearizable = true`, it then tells the checker that the history is complete.
 pub fn shut_down_clients(world: &mut World<'_>) -> Result<(), Stop> {
     let (state, context) = world.state_with_context::<KeyClients>();
     for client in state.indices().filter(|client| state.takes_orders(*client)) {
+        // `None` tells the client to exit.
         context.clients.send_order(client_id(client), None)?;
     }
     // The run's own queries must not count as evidence that a client contacted the system.
     world.cluster().wire.forget_contacts();
     wait_for_clients(world)?;
     if world.system().client.is_linearizable {
-        world.record_fact(0, Fact::HistoryEnded {});
+        world.record_fact(WHOLE_SYSTEM, Fact::HistoryEnded {});
     }
     Ok(())
 }
@@ -150,7 +152,7 @@ pub fn shut_down_clients(world: &mut World<'_>) -> Result<(), Stop> {
 pub fn verify(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(command) = &world.system().client.verify else { return Ok(()) };
     let host = world.machines().client(0);
-    let program = client_shell_program(world.machines(), command, 0);
+    let program = client_shell_program(world.machines(), command, FIRST_CLIENT);
     let verdict = world.run_command(host, &program, CLIENT_RESPONSE_TIMEOUT)?.map(drop).map_err(VerifyError);
 
     world.obligations().meet(ObligationKind::Verify.named(""));

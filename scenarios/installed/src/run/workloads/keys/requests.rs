@@ -1,4 +1,4 @@
-//! Performs single key operations for the run itself, such as those of the trial and the final write.
+//! Performs single key operations for the run itself, such as those before the first fault, and the final write.
 //!
 //! Unlike the random operations of the fault phase, each of these lets simulated time pass until the client responds.
 
@@ -17,8 +17,11 @@ use crate::{
     },
 };
 
-/// Orders a client to read, write or remove `key` through `node`, and waits for the result. A write stores a new unique
-/// value, and returns that value.
+/// The value for `wants_new_connections` that lets [`obtain_query_client`] reuse a running client.
+pub const KEEP_CONNECTIONS: bool = false;
+
+/// Has a client read, write or remove `key` through `node`, and waits for the result. Returns the value that was read.
+/// A write stores a new unique value, and returns that value.
 pub fn request_on_node(
     world: &mut World<'_>,
     client: usize,
@@ -51,8 +54,8 @@ pub fn request_on_any_node(
     Ok(Err(first_error.expect("a machine has data")))
 }
 
-/// Orders a client to compare-and-set `key` through `node`, from the value `expected` to a new unique value, and waits
-/// for the result.
+/// Has a client compare-and-set `key` through `node`, from the value `expected` to a new unique value, and waits for
+/// the result.
 pub fn request_cas(
     world: &mut World<'_>,
     client: usize,
@@ -66,11 +69,12 @@ pub fn request_cas(
     Ok(reply.map(drop))
 }
 
-/// Returns the index of a client that can perform this kind of operation for the run itself, or `None` if no client
-/// program supports it. If a client has to be started, waits a limited time for it to take orders.
+/// Returns the index of a client that can perform this kind of operation for the run itself, such as a final read.
+/// Returns `None` if no client program supports it. If a client has to be started, waits a limited time until it
+/// accepts requests.
 ///
 /// `wants_new_connections` restarts the user's program, in case faults broke its connections.
-pub fn query_client(
+pub fn obtain_query_client(
     world: &mut World<'_>,
     kind: KeyOperation,
     wants_new_connections: bool,

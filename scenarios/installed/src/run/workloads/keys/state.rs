@@ -34,12 +34,16 @@ use crate::{
             successes::FinishedCall,
             traffic,
         },
-        world::workload::{OutputLine, WorkloadContext},
+        world::{
+            FIRST_CLIENT,
+            workload::{OutputLine, WorkloadContext},
+        },
     },
     spec::{Installed, obligations::ObligationKind, steps},
 };
 
-/// The number of unfinished orders that a client is topped up to. With a second one queued, it never waits for work.
+/// The number of unfinished orders (batches of operations) that the run keeps queued for each client. With a second one
+/// queued, the client never waits for work.
 const QUEUED_ORDERS: u32 = 2;
 
 /// The state of the key-value workload during a run: its client processes, and the generator of their operations.
@@ -53,7 +57,8 @@ pub struct KeyClients {
     recorded_operations: u64,
     /// For each kind of program, the latest client that was started only to perform the run's own queries.
     query_clients: BTreeMap<QueryProgram, usize>,
-    /// The client that reads keys for `check` steps. It runs on the operator's machine, which those steps do not pause.
+    /// The client that reads keys for `check` steps. It runs on the machine for admin commands, which those steps do
+    /// not pause.
     check_reader: Option<usize>,
     /// Whether any client reported a `cas` that failed because the key did not have the expected value.
     has_cas_mismatch: bool,
@@ -62,7 +67,8 @@ pub struct KeyClients {
 /// The workload's record of one client process.
 #[derive(Default)]
 struct KeyClient {
-    /// The kinds of operations that the client announced it can perform. `None` unless it takes orders.
+    /// The kinds of operations that the client announced it can perform for the run. `None` if it made no such
+    /// announcement, as with a program that chooses its own operations.
     supported_kinds: Option<Vec<KeyOperation>>,
     /// The operations in flight, by the `process` field of their events.
     pending: BTreeMap<String, PendingOperation>,
@@ -77,7 +83,7 @@ struct KeyClient {
     /// client receives random operations, and only its exit status is a verdict.
     is_workload_client: bool,
     /// Whether the `crowd` knob added the client. The program may reject the higher `$CLIENT` number, so it becomes a
-    /// workload client only when it announces that it takes orders.
+    /// workload client only when it announces that it accepts operations from the run.
     is_extra: bool,
 }
 
@@ -104,9 +110,9 @@ enum QueryProgram {
 
 /// The index of a client that will perform one of the run's own queries.
 pub enum QueryClient {
-    /// The client is idle, and takes orders.
+    /// The client is idle, and accepts requests.
     Ready(usize),
-    /// The client was just started, so the caller must wait until it takes orders.
+    /// The client was just started, so the caller must wait until it accepts requests.
     Starting(usize),
 }
 
@@ -137,6 +143,7 @@ impl KeyClients {
         self.check_reader
     }
 
+    /// The generator of random operations, which also hands out unique values.
     pub fn generator(&mut self) -> &mut BurstGenerator {
         &mut self.generator
     }
@@ -151,7 +158,8 @@ impl KeyClients {
         self.has_cas_mismatch
     }
 
-    /// The kinds of operations that a client can be ordered to perform. `None` unless it takes orders.
+    /// The kinds of operations that the run can ask a client to perform. `None` if the client has not announced any, as
+    /// with a program that chooses its own operations.
     pub fn supported_kinds(&self, client: usize) -> Option<&[KeyOperation]> {
         self.clients[client].supported_kinds.as_deref()
     }
@@ -161,12 +169,12 @@ impl KeyClients {
         self.supported_kinds(client).is_some()
     }
 
-    /// Whether the run can order a client to perform this kind of operation.
+    /// Whether the run can ask a client to perform this kind of operation.
     pub fn supports(&self, client: usize, kind: KeyOperation) -> bool {
         self.supported_kinds(client).is_some_and(|kinds| kinds.contains(&kind))
     }
 
-    /// Whether any client, running or not, announced that it takes orders for this kind of operation.
+    /// Whether any client, running or not, announced that it can perform this kind of operation for the run.
     pub fn any_supports(&self, kind: KeyOperation) -> bool {
         self.indices().any(|client| self.supports(client, kind))
     }
@@ -182,7 +190,7 @@ impl KeyClients {
     }
 
     /// Returns `Ok` if any write of a client succeeded outside the fault phase, and otherwise the error of its latest
-    /// write there. Returns `None` if it completed no such write.
+    /// write outside that phase. Returns `None` if it completed no such write.
     pub fn write_result(&self, client: usize) -> Option<&Result<(), OperationError>> {
         self.clients[client].write_result.as_ref()
     }
@@ -192,7 +200,7 @@ impl KeyClients {
         self.clients[client].is_recorded = is_recorded;
     }
 
-    /// Whether every client has either exited or is waiting for an order.
+    /// Whether every client has either exited or is waiting for more operations from the run.
     pub fn are_all_idle(&self, clients: &Clients) -> bool {
         self.indices().all(|client| clients.get(client_id(client)).is_idle())
     }
@@ -221,8 +229,8 @@ impl KeyClients {
         Ok(())
     }
 
-    /// Starts the additional clients that the plan needs: those of the `crowd` knob, and a reader for `check` steps.
-    /// Does nothing unless the workload clients take orders.
+    /// Starts the additional clients that the plan needs: the extra processes that its `crowd` knob asks for, and a
+    /// reader for `check` steps. Does nothing if the workload clients choose their own operations.
     ///
     /// Call this before the first write, because a program may do more than connect when it starts.
     pub fn start_extra_clients(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
@@ -243,17 +251,17 @@ impl KeyClients {
             && (config.read.is_some() || self.any_supports(KeyOperation::Read))
         {
             let program = match config.read {
-                Some(_) => programs::shell_command_client(&context.core.machines, 0, Vec::new()),
-                None => programs::client_program(&context.core.machines, 0),
+                Some(_) => programs::shell_command_client(&context.core.machines, FIRST_CLIENT, Vec::new()),
+                None => programs::client_program(&context.core.machines, FIRST_CLIENT),
             };
-            // The operator's machine comes right after the last client machine.
+            // The machine for admin commands comes right after the last client machine.
             self.check_reader = Some(self.start(context, count, program)?);
         }
         Ok(())
     }
 
     /// Starts `program` as a new client on the client machine with the number `machine`, and returns its index. Its
-    /// operations are not recorded yet.
+    /// operations are left out of the history until [`Self::set_recorded`] is called.
     pub fn start(
         &mut self,
         context: &mut WorkloadContext<'_, '_>,
@@ -271,8 +279,8 @@ impl KeyClients {
     /// Returns `None` if no client program supports it.
     ///
     /// An idle client is preferred, because a program may do more than connect when it starts. `wants_new_connections`
-    /// forces a new start of the user's program: the old one's connections may be dead, which is not the system's
-    /// fault.
+    /// forces a new start of the user's program: the running client's connections may be dead, which is not the
+    /// system's fault.
     pub fn find_or_start_query_client(
         &mut self,
         context: &mut WorkloadContext<'_, '_>,
@@ -318,7 +326,7 @@ impl KeyClients {
     }
 
     /// Tops up a client's queue of random operations, so that it never has to wait for the run. Does nothing outside
-    /// the fault phase, or unless the client is a workload client that takes orders.
+    /// the fault phase, or for a client that chooses its own operations or only serves the run's own queries.
     pub fn send_orders(&mut self, core: &mut Core<'_>, clients: &mut Clients, client: usize) -> Result<(), Stop> {
         let id = client_id(client);
         let now_ns = core.now_ns();
@@ -389,8 +397,8 @@ impl KeyClients {
         record_verdict(core, process.host(), verdict)
     }
 
-    /// Handles a line of a client's output, which may report an operation or be a message of the order protocol.
-    /// Returns false if it is ordinary output that belongs in the log.
+    /// Handles a line of a client's output, which may report an operation or be a protocol message, such as a request
+    /// for more operations. Returns false if it is ordinary output that belongs in the log.
     pub fn handle_line(
         &mut self,
         core: &mut Core<'_>,
@@ -401,11 +409,11 @@ impl KeyClients {
         let Some(event) = event_line::parse(printed.line)? else {
             return self.handle_notice(core, clients, client, printed);
         };
-        let operation = match event.answer() {
+        let operation = match event.completion() {
             None => {
-                // In the trial, the run retries its orders until they succeed, so those must not lower the success
-                // rate. A program that chooses its own operations may finish before the faults, so its operations
-                // count.
+                // Before the first fault, the run retries its own requests until they succeed, so those must not lower
+                // the success rate. A program that chooses its own operations may finish before the faults, so its
+                // operations count.
                 let counts_for_success_rate =
                     core.phase() == Phase::Work || (core.phase() == Phase::Trial && !self.takes_orders(client));
                 self.begin_operation(clients, client, event, printed, counts_for_success_rate && printed.is_calm)?
@@ -418,8 +426,9 @@ impl KeyClients {
         Ok(true)
     }
 
-    /// Handles a line of a client's output that does not report an operation. If it is a message of the order protocol,
-    /// the client may be ready for more orders. Returns false if it is ordinary output that belongs in the log.
+    /// Handles a line of a client's output that does not report an operation. A protocol message may announce the
+    /// client's functions, or say that it finished a batch, so this sends it more operations. Returns false if the line
+    /// is ordinary output that belongs in the log.
     fn handle_notice(
         &mut self,
         core: &mut Core<'_>,
@@ -445,8 +454,9 @@ impl KeyClients {
         Ok(true)
     }
 
-    /// Validates and tracks the start of a client's operation. Returns the event to add to the history, unless the
-    /// client is not being recorded. `is_calm` says whether the operation counts as running without faults.
+    /// Validates and tracks the start of a client's operation. Returns the event to add to the history, or `None` if
+    /// this client's operations are left out of it. `is_calm` says whether the operation counts as running without
+    /// faults.
     fn begin_operation(
         &mut self,
         clients: &mut Clients,
@@ -472,6 +482,7 @@ impl KeyClients {
         let Some(number) = number else { return Ok(None) };
         self.recorded_operations = number;
         clients.count_begin(counter_key(function), is_calm);
+        // A key is converted like the result of a read: a number becomes a string.
         let key = to_history_json(event.key, KeyFunction::Read, line);
         let value = to_history_json(event.value.unwrap_or_default(), function, line);
         Ok(Some(Operation::Begins { number, function, key, value }))
@@ -498,7 +509,8 @@ impl KeyClients {
         if event.value.is_none() && function == KeyFunction::Read && answer == Completion::Ok {
             return event_line::reject(line, "it has no `value`; a key that does not exist has `null`");
         }
-        // One client's lines are always in the right order, but ordering those of several clients needs true times.
+        // A successful operation cannot take zero time, so the client buffered its output. That is harmless with one
+        // client, but ordering the operations of several clients needs their true times.
         if pending.began_ns == at_ns && answer == Completion::Ok && core.system.client.count > 1 {
             return event_line::reject(line, "it came together with its `invoke`; flush the output after each line");
         }
@@ -542,7 +554,8 @@ impl KeyClients {
     }
 }
 
-/// Returns the key under which [`Clients`], which all workloads share, counts the calls of a key operation.
+/// Returns the descriptor under which [`Clients`], which all workloads share, counts the calls of a kind of key
+/// operation.
 fn counter_key(function: KeyFunction) -> clients::ClientFunction {
     clients::ClientFunction {
         workload: KEY_WORKLOAD,

@@ -3,7 +3,7 @@
 use super::{
     key_clients,
     state::operation_counts,
-    trial::{describe_failing_operation, require_way_to_read},
+    trial::{describe_failing_operation, require_read_or_dump},
 };
 use crate::{
     check::evidence::KEY_WORKLOAD,
@@ -22,6 +22,7 @@ use crate::{
 /// cannot be read, `linearizable` has no operations to check, or some kind of operation never worked.
 pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
     let config = &world.system().client;
+    // A file with only a `[workload.operations]` table has no key-value client that could contact a server.
     let has_client = config.count > 0 && !world.system().has_only_operations();
     if has_client && !world.have_clients_talked() {
         let log_tail = key_clients(world).first_log_tail(world.clients());
@@ -30,13 +31,16 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
         return fail("client-works", format!("{problem}{quote}"));
     }
 
-    require_way_to_read(world, has_acknowledged_write(world))?;
+    if has_acknowledged_write(world) {
+        require_read_or_dump(world)?;
+    }
     let state = key_clients(world);
     if config.is_linearizable && !state.has_history() {
         return fail("data-judged", "the file asks for `linearizable`, but the client prints no operations");
     }
 
-    // For clients that take orders, the trial already showed that each operation works.
+    // Clients that receive their operations from the run were tested before the first fault. So only check the programs
+    // that choose their own. The system file's clients come first, before any that the run added for itself.
     let mut configured_clients = state.indices().take(config.count as usize);
     if configured_clients.any(|client| !state.takes_orders(client))
         && let Some(problem) = describe_failing_operation(world)
@@ -59,32 +63,46 @@ pub fn record_gaps(world: &mut World<'_>) {
         operation_counts(world.clients()).any(|(function, counts)| function == KeyFunction::Cas && counts.failed > 0);
     let has_only_verify = config.verify.is_some() && world.system().workload_tables.is_empty();
 
-    let gaps = [
-        ((config.has_program() || has_only_verify) && !has_operations, CoverageGap::NoOperations),
-        (has_operations && !has_writes, CoverageGap::NoWrites),
-        (has_operations && config.dump.is_none(), CoverageGap::UnknownKeys),
-        (has_reads && !config.is_linearizable && !config.are_reads_fresh, CoverageGap::StaleReads),
-        (
-            config.command.is_some() && (config.write.is_some() || config.remove.is_some()),
-            CoverageGap::ReplacedCommands,
-        ),
-        (has_failed_cas && config.is_linearizable && !state.has_cas_mismatch(), CoverageGap::FailedCas),
-        (was_used(KeyFunction::Append) && !config.is_linearizable, CoverageGap::Appends),
-        (
-            has_operations && world.recorder().with_state(|ledger| ledger.initial_contents().is_none()),
-            CoverageGap::FirstValue,
-        ),
-        (has_writes && !state.any_supports(KeyOperation::Write), CoverageGap::LastWrite),
-    ];
-    for (applies, gap) in gaps {
-        if applies {
-            world.record_gap(gap);
-        }
+    let mut gaps = Vec::new();
+    if (config.has_program() || has_only_verify) && !has_operations {
+        gaps.push(CoverageGap::NoOperations);
+    }
+    if has_operations && !has_writes {
+        gaps.push(CoverageGap::NoWrites);
+    }
+    if has_operations && config.dump.is_none() {
+        gaps.push(CoverageGap::UnknownKeys);
+    }
+    if has_reads && !config.is_linearizable && !config.are_reads_fresh {
+        gaps.push(CoverageGap::StaleReads);
+    }
+    // A client program replaces the shell commands for writing and removing, so those never run.
+    if config.command.is_some() && (config.write.is_some() || config.remove.is_some()) {
+        gaps.push(CoverageGap::ReplacedCommands);
+    }
+    if has_failed_cas && config.is_linearizable && !state.has_cas_mismatch() {
+        gaps.push(CoverageGap::FailedCas);
+    }
+    if was_used(KeyFunction::Append) && !config.is_linearizable {
+        gaps.push(CoverageGap::Appends);
+    }
+    // If the keys that `setup` wrote are unknown, the first value that a read returns cannot be checked.
+    if has_operations && world.recorder().with_state(|ledger| ledger.initial_contents().is_none()) {
+        gaps.push(CoverageGap::FirstValue);
+    }
+    // A program that chooses its own operations makes the final write itself, and nothing reads that write back.
+    if has_writes && !state.any_supports(KeyOperation::Write) {
+        gaps.push(CoverageGap::LastWrite);
+    }
+
+    for gap in gaps {
+        world.record_gap(gap);
     }
 }
 
-/// Records, for each key operation that the clients support, whether it kept working after the trial. A campaign passes
-/// only if some run shows that. `is_complete_run` says whether the run got through all of its phases.
+/// Records, for each key operation that the clients support, whether it kept working after the fault-free first phase
+/// of the run. A set of runs passes only if each operation did so in at least one of them. `is_complete_run` says
+/// whether the run got through all of its phases.
 pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) {
     for kind in [KeyOperation::Write, KeyOperation::Read, KeyOperation::Remove, KeyOperation::Cas] {
         if key_clients(world).any_supports(kind) {
@@ -93,7 +111,8 @@ pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) {
     }
     evidence::record_client_functions(world, KEY_WORKLOAD, is_complete_run);
 
-    // A program that only does its own checks must still have been working after the first fault.
+    // A program that only does its own checks must still have been working after the first fault. That is not required
+    // if another workload changes data too.
     let is_only_writer = world.statuses().filter(|status| status.changes_data).count() == 1;
     if is_complete_run && world.system().client.has_program() && is_only_writer {
         evidence::record_test_under_faults(world, UnmetReason::TestEndsEarly);

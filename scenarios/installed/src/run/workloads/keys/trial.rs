@@ -13,7 +13,7 @@ use super::{
     client_id,
     contents::{ReadMethod, parse_dump, read_until_converged, run_dump},
     key_clients, key_clients_mut,
-    requests::{query_client, request_cas, request_on_any_node},
+    requests::{KEEP_CONNECTIONS, obtain_query_client, request_cas, request_on_any_node},
     state::{KeyClients, operation_counts},
 };
 use crate::{
@@ -25,23 +25,27 @@ use crate::{
         core::{BACKGROUND_POLL_INTERVAL, Stop, fail},
         parts::clients::OperationCounts,
         script::requests::QueryError,
-        world::World,
+        world::{FIRST_CLIENT, WHOLE_SYSTEM, World},
     },
     spec::settings::StoredData,
 };
 
-/// The longest time that the trial waits for the first operations of a client program that chooses its own.
+/// The longest time that the run waits, before the first fault, for a client program that chooses its own operations to
+/// print the first ones.
 const FIRST_OPERATION_WAIT_MAX: Nanos = Nanos::secs(1);
 
-/// The longest time that the trial still waits for a first operation once a client has contacted a server. A program
-/// that only does its own checks prints none, and may be so short that the faults have to start soon.
+/// Once a client has contacted a server, the run waits at most this much longer for its first operation before the
+/// faults begin. A program that only does its own checks prints none, and may be so short that the faults have to start
+/// soon.
 const WAIT_AFTER_CONTACT_MAX: Nanos = Nanos::millis(100);
 
-/// The largest `keys` setting for which the trial reads every key to see what `setup` wrote, when there is no `dump`.
-/// With more keys, it reads only one, and the initial contents stay unknown.
+/// The largest value of `keys` in `[client]` for which the run reads every key before the first write, to see what
+/// `setup` wrote. This only applies without `dump`. With more keys, it reads only one, and the initial contents stay
+/// unknown.
 const INITIAL_READS_MAX: u64 = 1000;
 
-/// Records the initial keys, starts the key-value clients, and returns once each kind of operation has succeeded.
+/// Runs the fault-free first phase of the key-value workload: records the initial keys, starts the clients, and returns
+/// once each kind of operation has succeeded.
 pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
     let system = world.system();
     let has_setup = system.client.setup.is_some() || system.nodes.iter().any(|node| node.setup.is_some());
@@ -63,7 +67,7 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
 
     if system.client.dump.is_none()
         && !taking_orders.is_empty()
-        && query_client(world, KeyOperation::Read, false)?.is_some()
+        && obtain_query_client(world, KeyOperation::Read, KEEP_CONNECTIONS)?.is_some()
     {
         let reads_all_keys = has_setup && system.client.keys <= INITIAL_READS_MAX;
         let key_count = if reads_all_keys { system.client.keys } else { 1 };
@@ -82,8 +86,8 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Starts the clients that the plan needs beyond those of the system file. If there are any, waits at most the recovery
-/// time until all clients take orders or have exited.
+/// Starts the key-value clients that the plan needs beyond those of the system file. If there are any, waits at most
+/// the `recovery` timeout until all clients accept requests or have exited.
 fn start_extra_clients_and_wait(world: &mut World<'_>) -> Result<(), Stop> {
     let (state, mut context) = world.state_with_context::<KeyClients>();
     let count_before = state.indices().len();
@@ -100,7 +104,7 @@ fn start_extra_clients_and_wait(world: &mut World<'_>) -> Result<(), Stop> {
 fn record_initial_contents(world: &mut World<'_>, contents: Option<&Contents>) {
     let entries = contents.map(ledger::encode_entries);
     let are_reads_fresh = world.system().client.are_reads_fresh;
-    world.record_fact(0, Fact::FirstContents { entries, are_reads_fresh });
+    world.record_fact(WHOLE_SYSTEM, Fact::FirstContents { entries, are_reads_fresh });
 }
 
 /// Reads the keys of each node that stores data before the first write, and records them for the checkers.
@@ -140,14 +144,14 @@ fn read_initial_contents(world: &mut World<'_>, method: ReadMethod) -> Result<()
     Ok(())
 }
 
-/// Returns how long the trial waits for the first operations of a client program that chooses its own: a second, but at
-/// most a quarter of the fault phase.
+/// Returns how long the run waits, before the first fault, for a client program that chooses its own operations to
+/// print the first ones: a second, but at most a quarter of the fault phase.
 fn first_operation_wait(world: &World<'_>) -> Nanos {
     Nanos(FIRST_OPERATION_WAIT_MAX.0.min(world.system().limits.time.0 / 4))
 }
 
-/// Waits until it is clear how each client works: it asks for orders, prints an operation of its own, exits, or does
-/// none of these for a while, which suggests a program that only does its own checks.
+/// Waits until it is clear how each client works. It may ask the run for operations, print an operation of its own, or
+/// exit. If it does none of these for a while, it is probably a program that only does its own checks.
 fn wait_until_client_forms_are_known(world: &mut World<'_>) -> Result<(), Stop> {
     let uses_shell_commands = world.system().client.command.is_none();
     let mut operation_deadline_ns = world.deadline_after(first_operation_wait(world));
@@ -171,15 +175,17 @@ fn wait_until_client_forms_are_known(world: &mut World<'_>) -> Result<(), Stop> 
     }
 }
 
-/// Orders a client to perform each kind of operation that it supports, and checks that `read` and `dump` print values
-/// in the expected format. Stops the run without a verdict if any of that fails.
+/// Before the first fault, has a client perform each kind of operation that it supports, and checks that `read` and
+/// `dump` print values in the expected format. Stops the run without a verdict if any of that fails.
 fn try_each_operation(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
     let supports = |world: &World<'_>, kind| key_clients(world).supports(client, kind);
     if key_clients(world).supported_kinds(client).is_some_and(<[KeyOperation]>::is_empty) {
         return fail("client-works", "`reenact.run` has no function; give it `write` and `read`");
     }
     let can_write = supports(world, KeyOperation::Write);
-    require_way_to_read(world, can_write)?;
+    if can_write {
+        require_read_or_dump(world)?;
+    }
 
     if supports(world, KeyOperation::Cas) {
         try_cas(world, client)?;
@@ -192,13 +198,14 @@ fn try_each_operation(world: &mut World<'_>, client: usize) -> Result<(), Stop> 
     }
 
     // The first client's write is never overwritten, so that even a fault at the very start has something to lose.
-    let write_once_key = if client == 0 { key_clients_mut(world).generator().take_write_once_key() } else { None };
+    let write_once_key =
+        if client == FIRST_CLIENT { key_clients_mut(world).generator().take_write_once_key() } else { None };
     let key = write_once_key.unwrap_or_else(|| key_name(0));
     let written = if can_write { Some(require_success(world, client, KeyOperation::Write, &key)?) } else { None };
     if supports(world, KeyOperation::Read) {
         try_read(world, client, &key, written.as_deref())?;
     }
-    if client == 0
+    if client == FIRST_CLIENT
         && let Some(value) = written
     {
         try_dump(world, &key, &value)?;
@@ -253,8 +260,9 @@ fn try_cas(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
     fail("client-works", format!("no cas succeeded, although it expected the last value: {error}"))
 }
 
-/// After a write of `value` to `key`, checks that the user's `dump` command prints that entry in a format that the run
-/// can parse, and prints no unknown key along with it. Does nothing if there is no `dump`, or if it fails.
+/// After a write of `value` to `key`, checks that the run can parse that entry in the output of the user's `dump`
+/// command, and finds no unknown key beside it. Otherwise, it stops the run without a verdict. Does nothing if there is
+/// no `dump`, or if that command fails.
 fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
     if world.system().client.dump.is_none() {
         return Ok(());
@@ -299,7 +307,7 @@ fn check_dump_omits_no_keys(world: &mut World<'_>, missing_key: &str) -> Result<
         return Ok(());
     }
 
-    let other_value = require_success(world, 0, KeyOperation::Write, &other_key)?;
+    let other_value = require_success(world, FIRST_CLIENT, KeyOperation::Write, &other_key)?;
     let dumped = retry_dump_until(world, node, |dumped| dumped.get(&other_key) == Some(&other_value))?;
     if dumped.is_some_and(|dumped| !dumped.contains_key(missing_key)) {
         let later = quoted(&other_key);
@@ -330,9 +338,9 @@ fn retry_dump_until(
     Ok(result.ok())
 }
 
-/// The trial of a client program that chooses its own operations: waits until each kind of operation that it attempts
-/// has worked once. Without `dump`, it also tries the `read` that the final reads will use. Stops the run without a
-/// verdict if either fails.
+/// Before the first fault, waits until each kind of operation that a client program attempts on its own has worked
+/// once. Without `dump`, it also tries the `read` that the final reads will use. Stops the run without a verdict if
+/// either fails.
 fn wait_for_self_driven_operations(world: &mut World<'_>) -> Result<(), Stop> {
     let are_clients_done = |world: &World<'_>| key_clients(world).are_all_idle(world.clients());
     let has_succeeded = |world: &World<'_>, wanted| {
@@ -354,7 +362,7 @@ fn wait_for_self_driven_operations(world: &mut World<'_>) -> Result<(), Stop> {
     let first_key = world.recorder().with_state(|ledger| ledger.keys().first().map(|key| (*key).to_owned()));
     if let Some(key) = first_key
         && world.system().client.dump.is_none()
-        && let Some(reader) = query_client(world, KeyOperation::Read, false)?
+        && let Some(reader) = obtain_query_client(world, KeyOperation::Read, KEEP_CONNECTIONS)?
     {
         require_success(world, reader, KeyOperation::Read, &key)?;
     }
@@ -362,7 +370,7 @@ fn wait_for_self_driven_operations(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Returns a message about the first kind of key operation that was attempted but never worked, with the client's
-/// error. A rejected `cas` counts as working.
+/// error. Returns `None` if every kind worked. A rejected `cas` counts as working.
 pub fn describe_failing_operation(world: &World<'_>) -> Option<String> {
     let has_worked = |function, counts: &OperationCounts| {
         counts.succeeded > 0 || (function == KeyFunction::Cas && counts.failed > 0)
@@ -374,15 +382,11 @@ pub fn describe_failing_operation(world: &World<'_>) -> Option<String> {
     Some(format!("no {} succeeded: {error}", function.as_str()))
 }
 
-/// Stops the run without a verdict if `has_writes` is true, but there is neither `read` nor `dump` for the final reads.
-/// Those writes would never be checked.
-pub fn require_way_to_read(world: &World<'_>, has_writes: bool) -> Result<(), Stop> {
+/// Stops the run without a verdict if there is neither `read` nor `dump` for the final reads. Call this if the clients
+/// write, because their writes would then never be checked.
+pub fn require_read_or_dump(world: &World<'_>) -> Result<(), Stop> {
     let config = &world.system().client;
-    if has_writes
-        && config.dump.is_none()
-        && config.read.is_none()
-        && !key_clients(world).any_supports(KeyOperation::Read)
-    {
+    if config.dump.is_none() && config.read.is_none() && !key_clients(world).any_supports(KeyOperation::Read) {
         let remedy = "add `read` or `dump` to [client], or give `reenact.run` a function `read`";
         return fail("data-judged", format!("the client writes, but no key can be read at the end; {remedy}"));
     }

@@ -11,14 +11,14 @@ use harness::plan::Nanos;
 use super::state::ReplicaLines;
 use crate::check::state::{Exemptions, format_differences};
 
-/// The pause between the first two readings of a state.
+/// The pause between the first two readings of a `survives` invariant.
 pub const FIRST_PAUSE: Nanos = Nanos::millis(50);
 
-/// The factor by which the pause between two readings of a state grows each time.
+/// The factor by which the pause between two readings of a `survives` invariant grows each time.
 const PAUSE_GROWTH: u64 = 6;
 
-/// A state that stays the same for this long is assumed to have no request in flight. A difference that is a known
-/// failure also has this long to go away, instead of the whole recovery time.
+/// If the output of a `survives` invariant stays the same for this long, the run assumes that no request is in flight.
+/// A difference that is a known failure also has only this long to go away, instead of the whole `recovery` timeout.
 pub const SETTLE_TIME: Nanos = Nanos::secs(1);
 
 /// Follows the successive readings of one `survives` invariant, and decides when to stop reading: when its lines are
@@ -26,7 +26,8 @@ pub const SETTLE_TIME: Nanos = Nanos::secs(1);
 pub struct RereadPolicy {
     /// The time that the system has to reach a correct state, from `recovery` in `[run]`.
     recovery: Nanos,
-    /// The counts at the start of the latest reading, or `None` before the first one.
+    /// The numbers of faults, admin tasks and server starts when the latest reading began, or `None` before the first
+    /// one.
     activity: Option<Activity>,
     /// The start of the latest reading.
     reading_began_ns: u64,
@@ -40,22 +41,22 @@ pub struct RereadPolicy {
     unchanged_since: Option<SavedReading>,
 }
 
-/// An earlier reading of a state, kept to see whether later ones differ from it.
+/// An earlier reading of a `survives` invariant, kept to see whether later ones differ from it.
 struct SavedReading {
     replicas: ReplicaLines,
     began_ns: u64,
 }
 
-/// Counts the events in a run that may change a state, or delay its recovery.
+/// Counts the events in a run that may change the output of a `survives` invariant, or delay the system's recovery.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Activity {
     /// The number of faults and admin tasks so far.
     pub disturbances: u64,
-    /// The number of faults, admin tasks and program starts so far.
-    pub total: u64,
+    /// The number of faults, admin tasks and server starts so far.
+    pub disturbances_and_starts: u64,
 }
 
-/// A reading of a state in which every node responded, and the result of comparing it.
+/// A reading of a `survives` invariant in which every node responded, and the result of comparing it.
 pub struct GradedReading<'r> {
     pub replicas: &'r ReplicaLines,
     /// The Unix time in seconds at which the reading ended. Lines that expire by then may be missing.
@@ -65,7 +66,8 @@ pub struct GradedReading<'r> {
     pub must_settle: bool,
 }
 
-/// The result of comparing a reading of a state with the allowed states, and its replicas with each other.
+/// The result of comparing a reading of a `survives` invariant with the allowed output, and its replicas with each
+/// other.
 #[derive(Clone, Copy)]
 pub enum Grade {
     Correct,
@@ -74,7 +76,7 @@ pub enum Grade {
     Wrong,
 }
 
-/// The next thing to do after a reading of a state.
+/// The next thing to do after a reading of a `survives` invariant.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decision {
     /// Read again after this pause.
@@ -100,14 +102,14 @@ impl RereadPolicy {
         }
     }
 
-    /// Records that a reading starts. If a fault, an admin task or a program start happened since the previous one, the
-    /// recovery time starts over.
+    /// Records that a reading of the invariant starts. If a fault, an admin task or a server start happened since the
+    /// previous reading, the system's time to recover starts over.
     pub fn begin_reading(&mut self, now_ns: u64, activity: Activity) {
         let previous = self.activity.replace(activity);
         if previous.is_none_or(|previous| previous.disturbances != activity.disturbances) {
             self.last_disturbance_ns = now_ns;
         }
-        // Program starts only count for a limited time, so that a crash loop cannot postpone the verdict forever.
+        // Server starts only count for a limited time, so that a crash loop cannot postpone the verdict forever.
         if previous != self.activity && now_ns - self.last_disturbance_ns <= self.recovery.0 {
             self.recovery_began_ns = now_ns;
             self.pause = FIRST_PAUSE;
@@ -165,8 +167,8 @@ impl RereadPolicy {
         self.elapsed() >= self.recovery && self.activity.is_some_and(|before| before.disturbances == disturbances)
     }
 
-    /// Returns the pause before the next reading, and lengthens the one after that. A pause ends with the recovery
-    /// time, but is not shortened below [`SETTLE_TIME`].
+    /// Returns the pause before the next reading, and lengthens the one after that. A pause is cut short at the end of
+    /// the recovery time, but not below [`SETTLE_TIME`].
     fn next_pause(&mut self) -> Nanos {
         let remaining = Nanos(self.recovery.0.saturating_sub(self.elapsed().0));
         let pause = self.pause.min(remaining.max(SETTLE_TIME));
@@ -175,12 +177,13 @@ impl RereadPolicy {
     }
 }
 
-/// Returns a diff for the first node whose state lines changed since the `earlier` reading, or `None` if none did.
+/// Returns a diff for the first node whose output of a `survives` invariant changed since the `earlier` reading, or
+/// `None` if none did.
 fn describe_changes(reading: &GradedReading<'_>, earlier: &ReplicaLines) -> Option<String> {
-    let leeway = Exemptions { now: reading.unix_time, known_keys: &BTreeSet::new() };
+    let exemptions = Exemptions { now: reading.unix_time, known_keys: &BTreeSet::new() };
     for (node, lines) in reading.replicas {
         let Some(earlier_lines) = earlier.get(node) else { continue };
-        let differences = lines.differences(&[earlier_lines], leeway);
+        let differences = lines.differences(&[earlier_lines], exemptions);
         if !differences.is_empty() {
             return Some(format_differences(&differences));
         }
@@ -193,11 +196,14 @@ mod tests {
     use super::*;
     use crate::check::state::StateLines;
 
+    /// The `recovery` timeout in these tests.
     const RECOVERY: Nanos = Nanos::secs(10);
-    const NO_ACTIVITY: Activity = Activity { disturbances: 0, total: 0 };
+    /// The counts of a run without any fault, admin task or server start.
+    const NO_ACTIVITY: Activity = Activity { disturbances: 0, disturbances_and_starts: 0 };
 
-    /// Simulates readings until one is final, and returns the last decision and its time. `system` gives the activity,
-    /// the invariant's output and its grade at each time.
+    /// Drives a [`RereadPolicy`] with synthetic readings of an invariant until one is final. Returns the last decision
+    /// and its time. For each time, `system` returns the counts of faults and starts, the invariant's output, and
+    /// whether that output is correct. `must_settle` requires the output to stop changing.
     fn read_until_final(must_settle: bool, system: impl Fn(Nanos) -> (Activity, String, Grade)) -> (Decision, Nanos) {
         let mut policy = RereadPolicy::new(RECOVERY);
         let mut now = Nanos::ZERO;
@@ -214,7 +220,8 @@ mod tests {
         }
     }
 
-    /// Simulates a system without faults whose state never changes, and always has this grade.
+    /// Returns a `system` for [`read_until_final`] that has no faults, and whose invariant always prints the same line
+    /// with this grade.
     fn constant_system(grade: Grade) -> impl Fn(Nanos) -> (Activity, String, Grade) {
         move |_| (NO_ACTIVITY, "a 1".to_owned(), grade)
     }
@@ -227,6 +234,7 @@ mod tests {
 
     #[test]
     fn known_differences_and_states_that_must_settle_are_reread_for_at_least_a_second() {
+        // The readings are at 0, 50, 350 and 2150 ms, so the fourth is the first one after a second.
         let accepted = (Decision::Accept, Nanos::millis(2150));
         assert_eq!(read_until_final(false, constant_system(Grade::OnlyKnownDifferences)), accepted);
         assert_eq!(read_until_final(true, constant_system(Grade::Correct)), accepted);
@@ -241,9 +249,12 @@ mod tests {
     #[test]
     fn a_fault_restarts_the_recovery_time_but_a_crash_loop_only_does_for_a_while() {
         let faults = |now| u64::from(now > Nanos::secs(1));
-        let one_fault = |now| (Activity { disturbances: faults(now), total: faults(now) }, String::new(), Grade::Wrong);
+        let one_fault = |now| {
+            (Activity { disturbances: faults(now), disturbances_and_starts: faults(now) }, String::new(), Grade::Wrong)
+        };
         assert_eq!(read_until_final(false, one_fault), (Decision::TimedOut, Nanos::millis(12_150)));
-        let crash_loop = |now: Nanos| (Activity { total: now.0, ..NO_ACTIVITY }, String::new(), Grade::Wrong);
+        let crash_loop =
+            |now: Nanos| (Activity { disturbances_and_starts: now.0, ..NO_ACTIVITY }, String::new(), Grade::Wrong);
         assert_eq!(read_until_final(false, crash_loop), (Decision::TimedOut, Nanos::secs(20)));
     }
 

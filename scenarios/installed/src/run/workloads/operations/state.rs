@@ -1,7 +1,7 @@
 //! Tracks the states that the system must return, and what the `operations` workload has tested so far.
 //!
 //! A *state* is the set of lines that an invariant with `property = "survives"` prints. A system file can have several
-//! such invariants. An `invariant` parameter is an index into that list, `operator.states`.
+//! such invariants. An `invariant_index` is an index into that list, `operator.states`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +31,7 @@ pub type ReplicaLines = BTreeMap<usize, StateLines>;
 /// by the indices of the invariant and the node.
 pub type VaryingWords = BTreeMap<(usize, usize), VaryingLines>;
 
-/// The state that the operation of each `begin` step produces if no fault interrupts it.
+/// The output of the `survives` invariants after the operation of each `begin` step, if no fault interrupts it.
 ///
 /// A `begin` step starts an operation so that a fault can hit it halfway, and the system must then show all of its
 /// effect or none. Reenact has no model of that effect, so it first learns it from a control run: the same plan, with
@@ -41,7 +41,8 @@ pub struct ExpectedState {
     /// The invariants' output after the uninterrupted operation, by the position of its `begin` step in the plan.
     pub after_operation: BTreeMap<usize, StateOutputs>,
     /// The invariants' output after each `begin` step in a second control run, with another seed and a later start.
-    /// Words that differ between the two controls may have any value. Empty unless the run failed without this.
+    /// Words that differ between the two controls may have any value. Empty unless the run failed without this
+    /// allowance.
     pub after_reseeded_operation: BTreeMap<usize, StateOutputs>,
     /// Whether this run is a second control run, which starts its operation later so that timestamps differ.
     pub delays_operation: bool,
@@ -76,6 +77,7 @@ pub struct StateTracker {
     unknown_operations: u64,
     /// The latest reason why `apply` had no node to run for, or failed although no fault or restart came in between.
     apply_error: Option<String>,
+    /// The results of uninterrupted operations, which control runs found for the plan's `begin` steps.
     expected_state: ExpectedState,
     /// The kinds of lines that were compared across a fault or between replicas, each with its invariant's index.
     compared_kinds: BTreeSet<(usize, String)>,
@@ -85,20 +87,21 @@ pub struct StateTracker {
     admin_count: u64,
 }
 
-/// The states that the system may be in at the next comparison, and how to compare with them.
+/// The output that the `survives` invariants may have at the next comparison, and how to compare with it.
 pub struct AllowedStates {
     /// The alternatives, each with the lines of every invariant. There is usually one. After a fault interrupted an
     /// operation, there are two: the state before the operation, and then the state after it.
     pub alternatives: Vec<Vec<ReplicaLines>>,
     /// Names these states in failure messages, as in "what it was at 22.373s".
     pub description: String,
-    /// The number of faults, admin tasks and program starts when these states were read. If it is unchanged, there is
+    /// The number of faults, admin tasks and server starts when these states were read. If it is unchanged, there is
     /// nothing to compare yet. `None` if the states come from a control run, so that a comparison is always due.
     pub activity_count: Option<u64>,
     /// The nodes whose disks were wiped since these states were read.
     pub wiped_nodes: BTreeSet<usize>,
     /// Whether part of an interrupted operation's effect was seen. Any difference is then reported as `half-done`.
     pub is_partly_applied: bool,
+    /// The words that may have any value in the state after an interrupted operation, such as random ids.
     pub varying_words: VaryingWords,
 }
 
@@ -107,17 +110,18 @@ impl StateTracker {
         Self { expected_state, ..Self::default() }
     }
 
-    /// The states that the next comparison accepts, or `None` if they are unknown.
+    /// The output of the `survives` invariants that the next comparison accepts, or `None` if it is unknown.
     pub fn allowed(&self) -> Option<&AllowedStates> {
         self.allowed.as_ref()
     }
 
-    /// Sets the states that the next comparison accepts.
+    /// Sets the output of the `survives` invariants that the next comparison accepts.
     pub fn set_allowed(&mut self, allowed: AllowedStates) {
         self.allowed = Some(allowed);
     }
 
-    /// Removes and returns the states that the next comparison accepts. They are unknown until they are set again.
+    /// Removes and returns the output of the `survives` invariants that the next comparison accepts. It is unknown
+    /// until it is set again.
     pub fn take_allowed(&mut self) -> Option<AllowedStates> {
         self.allowed.take()
     }
@@ -127,6 +131,7 @@ impl StateTracker {
         self.are_clients_paused
     }
 
+    /// Remembers whether this workload has paused the other workloads' clients. It does not pause them itself.
     pub fn set_clients_paused(&mut self, are_paused: bool) {
         self.are_clients_paused = are_paused;
     }
@@ -136,18 +141,19 @@ impl StateTracker {
         self.reference_node
     }
 
+    /// Records the node that receives the next operations. The other replicas are then compared with it.
     pub fn set_reference_node(&mut self, node: usize) {
         self.reference_node = Some(node);
     }
 
     /// The keys (first two words) of an invariant's lines that comparisons ignore, because they had a known difference.
-    pub fn skipped_keys(&self, invariant: usize) -> Option<&BTreeSet<String>> {
-        self.skipped_keys.get(&invariant)
+    pub fn skipped_keys(&self, invariant_index: usize) -> Option<&BTreeSet<String>> {
+        self.skipped_keys.get(&invariant_index)
     }
 
     /// Excludes the lines with these keys (first two words) from all further comparisons of an invariant.
-    pub fn skip_keys(&mut self, invariant: usize, keys: impl Iterator<Item = String>) {
-        self.skipped_keys.entry(invariant).or_default().extend(keys);
+    pub fn skip_keys(&mut self, invariant_index: usize, keys: impl Iterator<Item = String>) {
+        self.skipped_keys.entry(invariant_index).or_default().extend(keys);
     }
 
     /// Records, for the summary, that the run continued after a difference that the system file lists in `known`.
@@ -161,20 +167,22 @@ impl StateTracker {
         self.deferred_differences.entry(fingerprint).or_insert((node, difference));
     }
 
-    /// Takes one of the differences whose report was postponed to the end of the run, with its node, and drops the
-    /// others. A run has only one verdict, so the seed picks it. That way, no difference hides another in every run.
+    /// Takes one of the differences in `survives` invariants whose report was postponed to the end of the run, with its
+    /// node, and drops the others. A run has only one verdict, so the seed picks it. That way, no difference hides
+    /// another in every run.
     pub fn take_deferred_difference(&mut self, seed: u64) -> Option<(usize, Fact)> {
         let index = seed.checked_rem(self.deferred_differences.len() as u64)?;
         std::mem::take(&mut self.deferred_differences).into_values().nth(index as usize)
     }
 
-    /// Saves an invariant's lines from before the first fault. Call this once for each invariant, in order.
+    /// Saves a `survives` invariant's lines from before the first fault, to see later whether operations changed them.
+    /// Call this once for each invariant, in order.
     pub fn push_initial_state(&mut self, replicas: ReplicaLines) {
         self.initial_states.push(replicas);
     }
 
-    /// Checks whether the latest allowed state differs from the one before the first fault. If so, the applied
-    /// operations had an effect, which some run must show before the workload counts as tested.
+    /// Records that the applied operations had an effect, if the latest output of the `survives` invariants differs
+    /// from that before the first fault. Some run must show such an effect before the workload counts as tested.
     pub fn check_operations_had_effect(&mut self, core: &mut Core<'_>) {
         let latest = self.allowed.as_ref().and_then(|allowed| allowed.alternatives.last());
         if latest.is_some_and(|states| !have_same_lines(states, &self.initial_states)) {
@@ -183,14 +191,15 @@ impl StateTracker {
         }
     }
 
-    /// Whether any state differed from the one before the first fault after operations were applied.
+    /// Whether the applied operations changed the output of any `survives` invariant from what it was before the first
+    /// fault.
     pub fn has_state_changed(&self) -> bool {
         self.has_state_changed
     }
 
     /// Records that an invariant's lines of these kinds (first words) were compared across a fault or between replicas.
-    pub fn record_compared_kinds(&mut self, invariant: usize, kinds: impl Iterator<Item = String>) {
-        self.compared_kinds.extend(kinds.map(|kind| (invariant, kind)));
+    pub fn record_compared_kinds(&mut self, invariant_index: usize, kinds: impl Iterator<Item = String>) {
+        self.compared_kinds.extend(kinds.map(|kind| (invariant_index, kind)));
     }
 
     /// The kinds (first words) of the lines that were compared, each with the index of its invariant.
@@ -200,15 +209,15 @@ impl StateTracker {
 
     /// Remembers whether a reading of an invariant contained any line. An invariant that never prints one tests
     /// nothing.
-    pub fn record_whether_empty(&mut self, invariant: usize, replicas: &ReplicaLines) {
+    pub fn record_whether_empty(&mut self, invariant_index: usize, replicas: &ReplicaLines) {
         if replicas.values().any(|lines| lines.count() > 0) {
-            self.invariants_with_lines.insert(invariant);
+            self.invariants_with_lines.insert(invariant_index);
         }
     }
 
     /// Whether an invariant printed at least one line in a reading that passed its check.
-    pub fn has_printed_lines(&self, invariant: usize) -> bool {
-        self.invariants_with_lines.contains(&invariant)
+    pub fn has_printed_lines(&self, invariant_index: usize) -> bool {
+        self.invariants_with_lines.contains(&invariant_index)
     }
 
     /// Counts the operations of one `apply` command: as applied if it succeeded, and otherwise as having an unknown
@@ -236,13 +245,14 @@ impl StateTracker {
         self.apply_error.as_deref()
     }
 
-    /// The results that control runs found for the operations of the plan's `begin` steps.
+    /// The output of the `survives` invariants after the operation of each `begin` step, as found by runs in which no
+    /// fault interrupted that operation.
     pub fn expected_state(&mut self) -> &mut ExpectedState {
         &mut self.expected_state
     }
 
-    /// Counts the start of an admin command or procedure. If it has `changes-state = true`, the allowed states become
-    /// unknown, and the summary says that they were not compared.
+    /// Counts the start of an admin command or procedure. If it has `changes-state = true`, the expected output of the
+    /// `survives` invariants becomes unknown, and the summary says that it was not compared.
     pub fn record_admin_start(&mut self, core: &mut Core<'_>, admin: &Admin) {
         self.admin_count += 1;
         if admin.changes_state && self.allowed.is_some() {
@@ -256,16 +266,17 @@ impl StateTracker {
         self.admin_count
     }
 
-    /// Records that a node's disk was wiped. It then no longer has to return its own earlier lines, but those that all
-    /// replicas had.
+    /// Records that a node's disk was wiped. At the next comparison of `survives` invariants, the node must print the
+    /// lines that all replicas had, instead of its own earlier ones.
     pub fn record_wiped_disk(&mut self, node: usize) {
         if let Some(allowed) = &mut self.allowed {
             allowed.wiped_nodes.insert(node);
         }
     }
 
-    /// Handles a procedure that may lose writes. The clients are paused, so a surviving replica or a backup contains
-    /// every write, and the state must still survive. Without either, it becomes unknown.
+    /// Handles an admin procedure that may lose writes. The clients are paused, so a surviving replica or a backup
+    /// contains every write, and the output of the `survives` invariants must not change. If there is neither, the
+    /// expected output becomes unknown.
     pub fn allow_loss(&mut self, has_replica_or_backup: bool) {
         if !has_replica_or_backup {
             self.allowed = None;
@@ -290,7 +301,8 @@ impl AllowedStates {
     /// The index in `alternatives` of the state after an interrupted operation.
     pub const AFTER_OPERATION: usize = 1;
 
-    /// Returns a copy that allows only the alternative at `index`.
+    /// Returns a copy that allows only the alternative at `index`. That is [`Self::BEFORE_OPERATION`] or
+    /// [`Self::AFTER_OPERATION`].
     pub fn with_only_alternative(&self, index: usize) -> Self {
         Self {
             alternatives: vec![self.alternatives[index].clone()],
@@ -305,11 +317,17 @@ impl AllowedStates {
     /// Returns the lines that `node` may print for an invariant, one set for each alternative.
     ///
     /// A node that was not read before, or whose disk was wiped since, must have the lines that all replicas had. If
-    /// those differed although they were allowed to, nothing is known about the node, and the result is `None`.
-    pub fn lines_for_node(&self, invariant: usize, node: usize, must_replicas_agree: bool) -> Option<Vec<&StateLines>> {
+    /// the replicas differed and `must_replicas_agree` is false, nothing is known about such a node, and the result is
+    /// `None`.
+    pub fn lines_for_node(
+        &self,
+        invariant_index: usize,
+        node: usize,
+        must_replicas_agree: bool,
+    ) -> Option<Vec<&StateLines>> {
         let mut allowed = Vec::new();
         for states in &self.alternatives {
-            let replicas = &states[invariant];
+            let replicas = &states[invariant_index];
             let first = replicas.values().next()?;
             match replicas.get(&node) {
                 Some(lines) if !self.wiped_nodes.contains(&node) => allowed.push(lines),
@@ -323,8 +341,8 @@ impl AllowedStates {
     }
 }
 
-/// Whether two readings of all invariants have the same lines on every node that appears in both. Expiry times are
-/// ignored.
+/// Whether two readings of all `survives` invariants have the same lines on every node that appears in both. Expiry
+/// times are ignored.
 pub fn have_same_lines(states: &[ReplicaLines], other_states: &[ReplicaLines]) -> bool {
     states.iter().zip(other_states).all(|(replicas, other_replicas)| {
         replicas.iter().all(|(node, lines)| other_replicas.get(node).is_none_or(|other| lines.has_same_lines_as(other)))

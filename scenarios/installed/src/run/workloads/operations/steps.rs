@@ -22,7 +22,7 @@ use crate::{
         core::{NoEffect, Phase, Stop, fail},
         parts::{commands::client_shell_program, invariants::VIOLATION_EXIT_CODE, programs::Owner},
         script::{server_recovery::await_servers, sufficiency::fail_as_unarmed},
-        world::{World, steps::begin_step, targets::resolve_target, workload::Stage},
+        world::{FIRST_CLIENT, World, steps::begin_step, targets::resolve_target, workload::Stage},
     },
     spec::{
         operations::{Line, OperationsTable},
@@ -35,20 +35,20 @@ use crate::{
 /// The number of operations that the timeline quotes for an `apply` step.
 const QUOTED_OPERATIONS_MAX: usize = 3;
 
-/// A run does not count as a pass if it applied at least this many operations and none changed a state. A few
-/// operations may well have no effect.
+/// A run does not count as a pass if it applied at least this many operations and none changed the output of a
+/// `survives` invariant. A few operations may well have no effect.
 const INEFFECTIVE_OPERATIONS_LIMIT: u64 = 10;
 
-/// The time for which a control run suspends all faults once the operation of its `begin` step has started. It is meant
-/// to outlast the run.
+/// The time for which a control run, which learns the result of a `begin` step's operation, suspends all faults once
+/// that operation has started. It is meant to outlast the run.
 const CONTROL_FAULT_SUSPENSION: Nanos = Nanos::secs(86_400);
 
-/// The second control run for a `begin` step starts its operation this much later than the first, so that timestamps in
-/// whole seconds differ between them.
+/// Two control runs without faults learn the result of a `begin` step's operation. The second starts the operation this
+/// much later than the first, so that timestamps in whole seconds differ between them.
 const SECOND_CONTROL_DELAY: Nanos = Nanos::secs(2);
 
 /// Executes the `read-state`, `compare-state`, `apply` or `begin` step at `position` in the plan. If the system was
-/// disturbed since the states were last read, they are compared first.
+/// disturbed since the `survives` invariants were last read, their output is compared first.
 pub fn execute_step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     let action = &world.plan().steps[position].action;
     let unpausable = world.statuses().find_map(|status| status.unpausable_programs);
@@ -85,8 +85,8 @@ pub fn execute_step(world: &mut World<'_>, position: usize) -> Result<(), Stop> 
     Ok(())
 }
 
-/// Runs when the fault phase ends. If it is known which states the system must be in, waits for the servers and
-/// compares the states. Then resumes the clients.
+/// Runs when the fault phase ends. If the expected output of the `survives` invariants is known, it waits for the
+/// servers and compares their output with it. It then resumes the clients.
 pub fn compare_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
     if tracker(world).allowed().is_some() {
         await_servers(world)?;
@@ -95,8 +95,9 @@ pub fn compare_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
     resume_clients(world)
 }
 
-/// Checks the states once the clients have finished. If the earlier states are known, compares with them, unless
-/// nothing disturbed the system since the last comparison. Otherwise only checks that replicas agree where they must.
+/// Checks the `survives` invariants once the clients have finished. If their expected output is unknown, it only checks
+/// that replicas agree where they must. Otherwise, it compares with that output if anything disturbed the system since
+/// the last comparison.
 pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
     if tracker(world).allowed().is_none() {
         read_and_check_states(world, None)?;
@@ -106,8 +107,9 @@ pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Compares the states a last time if any server restarted, because a program may lose data some time after it starts.
-/// Then reports one of the differences whose report was postponed to the end of the run, if there are any.
+/// Compares the `survives` invariants a last time if any server restarted, because a program may lose data some time
+/// after it starts. Then reports one of the differences whose report was postponed to the end of the run, if there are
+/// any.
 pub fn check_at_end(world: &mut World<'_>) -> Result<(), Stop> {
     let has_restarted = world.machines().members().into_iter().any(|node| world.core().start_count(node) > 1);
     // The user's test may have changed the states since they were last read.
@@ -122,13 +124,13 @@ pub fn check_at_end(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Stops the run without a pass if its operations tested nothing: `apply` never succeeded, or many operations never
-/// changed a state. Also flags each invariant that printed no line even after operations.
+/// changed the output of a `survives` invariant. Also flags each invariant that printed no line even after operations.
 pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
     let applied = tracker(world).applied_operations();
-    for (invariant, state) in world.system().operator.states.iter().enumerate() {
-        let was_compared = tracker(world).compared_kinds().iter().any(|(compared, _)| *compared == invariant);
-        if applied > 0 && !tracker(world).has_printed_lines(invariant) && !was_compared {
-            let obligation = ObligationKind::Invariant.qualified(&state.invariant.name, Property::Survives.as_str());
+    for (invariant_index, config) in world.system().operator.states.iter().enumerate() {
+        let was_compared = tracker(world).compared_kinds().iter().any(|(compared, _)| *compared == invariant_index);
+        if applied > 0 && !tracker(world).has_printed_lines(invariant_index) && !was_compared {
+            let obligation = ObligationKind::Invariant.qualified(&config.invariant.name, Property::Survives.as_str());
             world.obligations().set_status(obligation, Against(UnmetReason::NoLine.into()));
         }
     }
@@ -144,13 +146,15 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Whether the allowed states are known, and either a fault, an admin task or a restart happened since they were read,
-/// or they come from a control run and were never compared.
+/// Whether the output of the `survives` invariants must be compared with the expected one. That is the case if a fault,
+/// an admin task or a restart happened since the expected output was read, or if it comes from a control run and was
+/// never compared. False if it is unknown.
 fn is_comparison_due(world: &World<'_>) -> bool {
     tracker(world).allowed().is_some_and(|allowed| allowed.activity_count != Some(activity_count(world)))
 }
 
-/// Pauses the clients of the other workloads, if there are any, so that they cannot change the states.
+/// Pauses the clients of the other workloads, if there are any, so that they cannot change the output of the `survives`
+/// invariants between two readings.
 fn pause_clients(world: &mut World<'_>) -> Result<(), Stop> {
     if world.has_clients() && !tracker(world).are_clients_paused() {
         tracker_mut(world).set_clients_paused(true);
@@ -160,8 +164,8 @@ fn pause_clients(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Resumes the clients if this workload paused them. They may then change the states, so the allowed states are
-/// forgotten.
+/// Resumes the clients if this workload paused them. They may then change the data, so the expected output of the
+/// `survives` invariants is forgotten.
 fn resume_clients(world: &mut World<'_>) -> Result<(), Stop> {
     let tracker = tracker_mut(world);
     if !tracker.are_clients_paused() {
@@ -173,7 +177,8 @@ fn resume_clients(world: &mut World<'_>) -> Result<(), Stop> {
     world.run_stage(Stage::Resume)
 }
 
-/// Records whether the operations applied so far changed any state from what it was before the first fault.
+/// Records whether the operations applied so far changed the output of any `survives` invariant from what it was before
+/// the first fault.
 fn record_effect_of_operations(world: &mut World<'_>) {
     let (tracker, context) = world.state_with_context::<StateTracker>();
     tracker.check_operations_had_effect(context.core);
@@ -186,15 +191,16 @@ fn read_and_check_states(
     allowed: Option<&AllowedStates>,
 ) -> Result<Vec<InvariantReading>, Stop> {
     let mut final_readings = Vec::new();
-    for invariant in 0..world.system().operator.states.len() {
-        let reading = readings::read_until_settled(world, invariant, allowed)?;
-        readings::check_reading(world, invariant, &reading, allowed)?;
+    for invariant_index in 0..world.system().operator.states.len() {
+        let reading = readings::read_until_settled(world, invariant_index, allowed)?;
+        readings::check_reading(world, invariant_index, &reading, allowed)?;
         final_readings.push(reading);
     }
     Ok(final_readings)
 }
 
-/// Pauses the clients, reads the current states, and makes them the ones that the system must keep.
+/// Pauses the clients, reads the `survives` invariants, and makes their current output the one that the system must
+/// keep.
 fn capture_states(world: &mut World<'_>) -> Result<(), Stop> {
     pause_clients(world)?;
     let current = read_and_check_states(world, None)?;
@@ -202,7 +208,8 @@ fn capture_states(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Makes `states`, which were just read, the only ones that the next comparison accepts.
+/// Makes `states`, the output of the `survives` invariants that was just read, the only one that the next comparison
+/// accepts.
 fn allow_only(world: &mut World<'_>, states: Vec<ReplicaLines>) {
     let read_at = Nanos::millis((world.now_ns() - world.core().faults_began_ns()) / 1_000_000);
     let allowed = AllowedStates {
@@ -216,7 +223,8 @@ fn allow_only(world: &mut World<'_>, states: Vec<ReplicaLines>) {
     tracker_mut(world).set_allowed(allowed);
 }
 
-/// Reads the states, and reports a violation unless they match the allowed ones. Does nothing if those are unknown.
+/// Reads the `survives` invariants, and reports a violation unless their output matches an allowed state. Does nothing
+/// if the allowed states are unknown.
 ///
 /// The new readings then become the allowed states, because the expiry times in their lines may have changed.
 fn compare_states(world: &mut World<'_>) -> Result<(), Stop> {
@@ -246,14 +254,16 @@ fn operations_table<'a>(world: &World<'a>) -> &'a OperationsTable {
     world.system().operator.operations.as_ref().expect("the parser demands the table")
 }
 
-/// Executes an `apply` step: passes the operations to the user's `apply` command, and then reads the new states. If the
-/// command fails, the states are unknown until they are next read.
+/// Executes an `apply` step: passes the operations to the user's `apply` command, and then saves the new output of the
+/// `survives` invariants. If the command fails, the expected output is unknown until it is next read. The inner error
+/// says why the step failed.
 fn apply_operations(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Result<(), NoEffect>, Stop> {
     let program = match start_apply_command(world, position, operations)? {
         Ok(program) => program,
         Err(reason) => return Ok(Err(reason)),
     };
     let activity_before = activity_count(world);
+    // The operations may change the states, so forget the old ones.
     tracker_mut(world).take_allowed();
     let outcome = wait_for_apply_command(world, program, operations.len(), &|_| false)?;
 
@@ -269,9 +279,11 @@ fn apply_operations(world: &mut World<'_>, position: usize, operations: &[Line])
 }
 
 /// Executes a `begin` step: starts one operation, and ends the step at once, so that later steps can inject a fault
-/// while the operation runs. It then waits for the operation or the fault, and sets the allowed states accordingly.
+/// while the operation runs. It then waits for the operation or the fault, and sets the output that the `survives`
+/// invariants may have next.
 ///
-/// If this is the control run for that step, it suspends the faults instead, saves the resulting states, and stops.
+/// If this is the control run that learns the result of that step, it suspends the faults instead, saves the resulting
+/// output, and stops.
 fn apply_interruptible_operation(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(), Stop> {
     let expected_state = tracker_mut(world).expected_state();
     let is_control = expected_state.control_step == Some(position);
@@ -289,7 +301,9 @@ fn apply_interruptible_operation(world: &mut World<'_>, position: usize, operati
 
     let faults_before = world.faults().injected_count();
     let before = tracker_mut(world).take_allowed();
-    let outcome = wait_for_apply_command(world, program, 1, &|world| world.faults().injected_count() != faults_before)?;
+    let has_new_fault = |world: &World<'_>| world.faults().injected_count() != faults_before;
+    let operation_count = 1;
+    let outcome = wait_for_apply_command(world, program, operation_count, &has_new_fault)?;
     if is_control {
         return finish_control_run(world, position, outcome.is_ok());
     }
@@ -297,11 +311,11 @@ fn apply_interruptible_operation(world: &mut World<'_>, position: usize, operati
     Ok(())
 }
 
-/// Sets the allowed states after the operation of the `begin` step at `position`.
+/// Sets the output that the `survives` invariants may have after the operation of the `begin` step at `position`.
 ///
-/// If the operation succeeded, only the state that the control run found is allowed. If it did not, the state `before`
-/// it is allowed too. The states stay unknown if the control run found no result, or if the operation did not succeed
-/// and is listed in `not-atomic`.
+/// If the operation succeeded, only the state that a control run without faults found is allowed. If it did not, the
+/// state `before` it is allowed too. The states stay unknown if the control run found no result. They also do if the
+/// operation did not succeed, and is listed in `not-atomic`.
 fn allow_outcomes_of_operation(
     world: &mut World<'_>,
     position: usize,
@@ -347,45 +361,47 @@ fn allow_outcomes_of_operation(
     record_effect_of_operations(world);
 }
 
-/// Parses the output of all `survives` invariants that a control run saved.
+/// Parses the output of all `survives` invariants that a control run (the same plan without a fault during the
+/// operation) saved. The result has the lines of each invariant, by node.
 fn parse_states(world: &mut World<'_>, outputs: &StateOutputs) -> Vec<ReplicaLines> {
     let states = world.system().operator.states.iter().zip(outputs);
-    states.map(|(state, node_outputs)| readings::parse_outputs(world, state, node_outputs)).collect()
+    states.map(|(config, node_outputs)| readings::parse_outputs(world, config, node_outputs)).collect()
 }
 
 /// Finds the words in an operation's result that depend on random numbers or the time, by comparing the states after it
-/// in two control runs with different seeds.
+/// in two runs with different seeds, in which no fault interrupted it.
 fn find_varying_words(before: &AllowedStates, after: &[ReplicaLines], after_reseeded: &[ReplicaLines]) -> VaryingWords {
     let mut varying_words = VaryingWords::new();
     let Some(before) = before.alternatives.last() else { return varying_words };
-    for (invariant, replicas) in after.iter().enumerate() {
+    for (invariant_index, replicas) in after.iter().enumerate() {
         for (&node, lines) in replicas {
-            let Some(lines_before) = before[invariant].get(&node) else { continue };
-            let Some(reseeded_lines) = after_reseeded[invariant].get(&node) else { continue };
+            let Some(lines_before) = before[invariant_index].get(&node) else { continue };
+            let Some(reseeded_lines) = after_reseeded[invariant_index].get(&node) else { continue };
             let varying = VaryingLines::new(lines_before, lines, reseeded_lines);
             if !varying.is_empty() {
-                varying_words.insert((invariant, node), varying);
+                varying_words.insert((invariant_index, node), varying);
             }
         }
     }
     varying_words
 }
 
-/// Stops a control run for the `begin` step at `position`. If its operation succeeded, first saves the states after it
-/// as the control's result. They are not checked here, because the main run reports any differences.
+/// Stops a control run, whose only purpose is to learn the result of the `begin` step at `position` without faults. If
+/// the operation succeeded, it first saves the output of the `survives` invariants. That is not checked here, because
+/// the main run reports any differences.
 fn finish_control_run(world: &mut World<'_>, position: usize, has_succeeded: bool) -> Result<(), Stop> {
     if has_succeeded {
         let mut outputs = Vec::new();
-        for invariant in 0..world.system().operator.states.len() {
-            outputs.push(readings::read_until_settled(world, invariant, None)?.outputs);
+        for invariant_index in 0..world.system().operator.states.len() {
+            outputs.push(readings::read_until_settled(world, invariant_index, None)?.outputs);
         }
         tracker_mut(world).expected_state().after_operation.insert(position, outputs);
     }
     Err(Stop::ObserverDone)
 }
 
-/// Starts the user's `apply` command on the operator's machine, with the operations on its standard input, once the
-/// system has recovered from earlier steps. The inner error says why no node could be found to receive them.
+/// Starts the user's `apply` command on the machine for admin commands, with the operations on its standard input, once
+/// the system has recovered from earlier steps. The inner error says why no node could be found to receive them.
 fn start_apply_command(
     world: &mut World<'_>,
     position: usize,
@@ -416,7 +432,7 @@ fn start_apply_command(
         Fact::Applies { operations: operations.len() as u64, first: quote_first_operations(operations) },
     );
 
-    let mut program = client_shell_program(world.machines(), &table.apply, 0);
+    let mut program = client_shell_program(world.machines(), &table.apply, FIRST_CLIENT);
     program.input = operations.iter().flat_map(|line| [&line.0, "\n"]).collect();
     program.environment.push(("NODE".to_owned(), world.machine_name(node)));
     let host = world.machines().operator();
@@ -431,7 +447,8 @@ fn quote_first_operations(operations: &[Line]) -> String {
     quoted.join(", ") + ellipsis
 }
 
-/// Waits for the user's `apply` command to exit, and counts its operations. Exit status 99 reports a violation.
+/// Waits for the user's `apply` command to exit, and counts its operations. Exit status 99 reports a violation, and any
+/// other failure is returned as the inner error.
 ///
 /// The command is killed at its timeout, or as soon as `is_interrupted` returns true. It might otherwise retry the
 /// operation after a fault, with a different result than in the control run.

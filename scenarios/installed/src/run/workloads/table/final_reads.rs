@@ -73,7 +73,8 @@ struct CounterRange {
 }
 
 /// Waits, at most for the client timeout, for the calls that are in flight when the faults end. Then kills the workers,
-/// which frees their leases and their unacknowledged messages.
+/// which frees their leases and their unacknowledged messages. A worker is a client process that calls the user's
+/// functions.
 pub fn finish_random_operations(world: &mut World<'_>) -> Result<(), Stop> {
     let until_ns = world.deadline_after(world.system().client.timeout);
     world.run_until(until_ns, &|world| world.state::<WorkerPool>().pending_function().is_none())?;
@@ -84,8 +85,8 @@ pub fn finish_random_operations(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Makes the final write and the final reads with a new worker, and then has the whole history checked. Stops the run
-/// on a violation. If the history is valid but too weak for a pass, returns the reason.
+/// Makes the final write and the final reads with a new worker process, and then has the whole history checked. Stops
+/// the run on a violation. If the history is valid but too weak for a pass, returns the reason.
 pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     let table = pool(world).table();
     if table.kind == Kind::Counter && pool(world).may_have_lost_writes() {
@@ -119,8 +120,8 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
     Ok(inconclusive_reason(table.kind, &report))
 }
 
-/// Returns why a history without anomalies still does not count as a pass: none of its results could be checked, or
-/// messages are missing from a queue that a `take` without a response may have removed.
+/// Returns why a history without anomalies still does not count as a pass, or `None` if it does count. Either none of
+/// its results could be checked, or a queue lacks messages that a `take` without a response may have removed.
 fn inconclusive_reason(kind: Kind, report: &Report) -> Option<Failure> {
     if report.judged == 0 {
         let detail = format!("the workload `{}` has no result to judge", kind.as_str());
@@ -135,10 +136,11 @@ fn inconclusive_reason(kind: Kind, report: &Report) -> Option<Failure> {
     None
 }
 
-/// After a procedure that may lose writes, reports a violation if an acknowledged `add` does not raise the counter.
+/// After an admin procedure that may lose writes, reports a violation if an acknowledged `add` does not raise the
+/// counter.
 ///
-/// The history's checker would miss that, because additions that were allowed to be lost but survived can make up for
-/// later ones that really are lost. If the system does not respond, this leaves it to the final reads to report that.
+/// The history's checker would miss that. Additions that were allowed to be lost may have survived, and can make up for
+/// later ones that really are lost. If the system does not respond, the final reads report that instead.
 fn check_counter_increases(world: &mut World<'_>) -> Result<(), Stop> {
     let Ok((worker, mut before)) = world.retry(|world, _| read_counter_and_add(world))? else {
         world.record_gap(CoverageGap::CounterAfterLoss);
@@ -153,8 +155,8 @@ fn check_counter_increases(world: &mut World<'_>) -> Result<(), Stop> {
         if current.highest > before.highest {
             return Ok(Ok(()));
         }
-        // If the highest total fell, it came from a lagging replica that still had the total from before the loss.
-        // Another `add` must then raise the new one.
+        // If the highest total fell, the earlier one came from a lagging replica that had not seen the loss yet. Add
+        // again, and expect the new total to rise.
         let has_caught_up = (before.lowest..before.highest).contains(&current.highest);
         if has_caught_up && call_on_any_node(world, worker, Function::Add)?.is_ok() {
             before = current;
@@ -173,8 +175,8 @@ fn check_counter_increases(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Starts a worker that reads the counter on every node, and then adds to it. Returns the worker and the totals from
-/// before the addition. If any of that fails, kills the worker and returns the inner error.
+/// Starts a worker that reads the counter on every node, and then adds to it. Returns the worker's index and the totals
+/// from before the addition. If any of that fails, kills the worker and returns the inner error.
 fn read_counter_and_add(world: &mut World<'_>) -> Result<Result<(usize, CounterRange), ()>, Stop> {
     let worker = start_worker(world, WorkerRole::Client(0))?;
     if wait_for_worker(world, worker)?.is_ok()
@@ -187,7 +189,8 @@ fn read_counter_and_add(world: &mut World<'_>) -> Result<Result<(usize, CounterR
     Ok(Err(()))
 }
 
-/// Has a worker read the counter on each node that stores data. Returns `None` if any of those reads fails.
+/// Has a worker read the counter on each node that stores data. Returns the lowest and the highest total, or `None` if
+/// any of those reads fails.
 fn read_counter(world: &mut World<'_>, worker: usize) -> Result<Option<CounterRange>, Stop> {
     let mut totals = Vec::new();
     for node in world.machines().data_nodes() {
@@ -213,8 +216,8 @@ pub fn can_read_whole_log(world: &mut World<'_>, node: usize) -> Result<bool, St
     Ok(!has_read_failed)
 }
 
-/// Has a second worker try to acquire the lease that the final write obtained, right after its holder renewed it. The
-/// random operations may never have tested that a held lease is refused.
+/// Has a second worker process try to acquire the lease that the final write obtained, right after its holder renewed
+/// it. The random operations may never have tested that a held lease is refused.
 fn contend_for_lease(world: &mut World<'_>) -> Result<(), Stop> {
     let holder = pool(world).newest_worker();
     let rival = start_worker(world, WorkerRole::Client(0))?;

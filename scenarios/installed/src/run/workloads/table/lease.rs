@@ -44,7 +44,7 @@ pub fn check_renew_and_release(world: &mut World<'_>, ttl: Nanos) -> Result<(), 
 }
 
 /// Makes one attempt to renew or release the lease, on the node that granted it. If there is no `holder`, a new worker
-/// acquires the lease first, and [`Failed::Before`] means that it could not.
+/// acquires the lease first, and [`CallFailure::Preparation`] means that it could not.
 fn attempt_call(
     world: &mut World<'_>,
     holder: &mut Option<LeaseHolder>,
@@ -57,10 +57,11 @@ fn attempt_call(
 
     let operation = match function {
         Function::Release => RequestAction::Release { crashes: false },
+        // For the holder of a lease, this operation renews it.
         _ => pool(world).generator().write_operation(),
     };
     let result = match request_one(world, worker, operation, node)? {
-        Ok(result) if result == false => Err(CallError::HolderRefused),
+        Ok(reply) if reply == false => Err(CallError::HolderRefused),
         Ok(_) => Ok(()),
         Err(error) => Err(CallError::Operation(error)),
     };

@@ -28,14 +28,14 @@ use crate::{
     spec::terms::CoverageGap,
 };
 
-/// The number of attempts to read the data that a procedure must keep, before the run gives up on checking it. An
-/// attempt can fail, because faults continue in the meantime.
+/// The number of attempts to read the data that an admin procedure, such as a restore, must keep, before the run gives
+/// up on checking it. An attempt can fail, because faults continue in the meantime.
 const READ_ATTEMPTS: usize = 2;
 
-/// The pause before the data that a procedure must keep is read again.
+/// The pause before the data that an admin procedure, such as a restore, must keep is read again.
 const REREAD_PAUSE: Nanos = Nanos::millis(250);
 
-/// The pause between two checks of whether the replicas agree again after a procedure lost writes.
+/// The pause between two checks of whether the replicas agree again after an admin procedure lost writes.
 const AGREEMENT_POLL_INTERVAL: Nanos = Nanos::millis(500);
 
 /// A machine's log counts as fully read once it has returned no new entry for this long.
@@ -69,13 +69,16 @@ impl DataAccess for TableWorkload {
         pool(world).allow_loss(&kept.reads)
     }
 
-    /// Lists the workload as not checked in this step of a procedure, because its workers stopped at the earlier loss.
+    /// Lists the workload as not checked in this step of an admin procedure, because its client processes were stopped
+    /// at an earlier step that may lose writes.
     fn forbid_later_loss(&self, world: &mut World<'_>, admin_name: &str) {
         if world.find_state::<WorkerPool>().is_some() {
             world.record_gap(CoverageGap::WorkloadInLaterSteps.with(&[admin_name]));
         }
     }
 
+    /// Rereads the replicas until they agree, for as long as one of the `stale` nodes still stores data. It gives up
+    /// when the `recovery` timeout after the faults expires.
     fn await_replicas(&self, world: &mut World<'_>, admin_name: &str, stale: &BTreeSet<usize>) -> Result<(), Stop> {
         let began_ns = world.now_ns();
         let mut has_waited = false;
@@ -109,6 +112,7 @@ fn readable_kind(world: &World<'_>) -> Option<Kind> {
 fn do_replicas_agree(world: &mut World<'_>, probe: usize) -> Result<bool, Stop> {
     let mut distinct_replicas = BTreeSet::new();
     for node in world.machines().data_nodes() {
+        // A node may refuse requests (`Excused::Silence`) exactly if one of its files was corrupted.
         if world.core().is_excused(node, Excused::Silence) {
             continue;
         }
@@ -118,9 +122,9 @@ fn do_replicas_agree(world: &mut World<'_>, probe: usize) -> Result<bool, Stop> 
     Ok(distinct_replicas.len() <= 1)
 }
 
-/// Reads the workload's data on `nodes` with a new worker, to find out which writes the procedure `admin_name` must not
-/// lose. Returns the number that identifies these reads in the history, or `None` if no attempt showed the data of
-/// exactly those nodes.
+/// Reads the workload's data on `nodes` with a new worker, to find out which writes the admin procedure `admin_name`
+/// must not lose. Returns the number that identifies these reads in the history, or `None` if no attempt showed the
+/// data of exactly those nodes.
 fn read_data_to_keep(
     world: &mut World<'_>,
     kind: Kind,
@@ -198,8 +202,9 @@ fn read_node_data(
     }
 }
 
-/// Whether the operator's machine exchanged bytes with `node`, and with no other node that stores data, since the
-/// network's record of contacts was last cleared.
+/// Whether the machine for admin commands, on which the reading worker runs, contacted `node` and no other node that
+/// stores data. Only then do its reads show that node's own replica. This covers the time since
+/// [`World::forget_contacts`].
 fn has_operator_contacted_only(world: &World<'_>, node: usize) -> bool {
     let machines = world.machines();
     let wire = &world.core().cluster.wire;
@@ -207,8 +212,9 @@ fn has_operator_contacted_only(world: &World<'_>, node: usize) -> bool {
     machines.data_nodes().into_iter().filter(was_contacted).eq([node])
 }
 
-/// Whether the reads of a system's only replica lack an acknowledged write, and the replica still has time to return
-/// it. That time lasts for the recovery time after both `began_ns` and the end of the faults.
+/// Whether to keep reading a system's only replica, because its reads lack an acknowledged write and it still has time
+/// to return it. It has the `recovery` timeout, counted from `began_ns` or from the end of the faults, whichever is
+/// later.
 fn should_wait_for_missing_writes(world: &mut World<'_>, began_ns: u64) -> bool {
     has_time_left(world, began_ns) && pool(world).are_final_reads_incomplete()
 }

@@ -1,5 +1,5 @@
 //! Starts and stops the workers of a `[workload.KIND]` table, and makes single calls for the run itself, such as those
-//! of the trial and the final reads.
+//! before the first fault, and the final reads.
 //!
 //! Unlike the random operations of the fault phase, each call lets simulated time pass until the worker responds.
 
@@ -67,8 +67,8 @@ pub fn start_worker(world: &mut World<'_>, role: WorkerRole) -> Result<usize, St
     pool.start(&mut context, role)
 }
 
-/// Waits until a worker process is ready for an order. The inner error says why it is not: it exited, or the recovery
-/// time ran out.
+/// Waits until a worker process is ready to receive requests. The inner error says why it is not: it exited, or the
+/// recovery time ran out.
 pub fn wait_for_worker(world: &mut World<'_>, worker: usize) -> Result<Result<(), ClientDown>, Stop> {
     let until_ns = world.deadline_after(world.system().limits.recovery);
     world.run_until(until_ns, &|world| world.clients().get(worker_id(worker)).is_idle())?;
@@ -82,8 +82,8 @@ pub fn kill_all_workers(world: &mut World<'_>) {
     pool.kill_all(&mut context);
 }
 
-/// Takes the accounts for a bank's further transfers from `balances`, the result of its `read` function. Returns
-/// whether a transfer is possible, which takes two accounts and some money.
+/// Sets the accounts for the bank workload's further transfers from `balances`, the result of its `read` function.
+/// Returns whether a transfer is possible, which needs two accounts and some money.
 pub fn update_accounts(world: &mut World<'_>, balances: &Value) -> bool {
     let mut richest_first: Vec<(&String, &Value)> = balances.as_object().into_iter().flatten().collect();
     richest_first.sort_by_key(|(_, balance)| Reverse(balance.as_i64()));
@@ -97,7 +97,7 @@ pub fn update_accounts(world: &mut World<'_>, balances: &Value) -> bool {
     }
 }
 
-/// Orders a worker to call `function` on each node that stores data, until a call succeeds with a useful result, such
+/// Has a worker process call `function` on each node that stores data, until a call succeeds with a useful result, such
 /// as a read that is not empty. Returns that result, or the first node's error.
 pub fn call_on_any_node(
     world: &mut World<'_>,
@@ -141,8 +141,8 @@ fn is_useful_result(kind: Kind, function: Function, result: &Value) -> bool {
     }
 }
 
-/// Orders a worker to read all of the workload's data through `node`, which empties a queue. Returns the result of each
-/// call, except for the empty one that marks the end of a log or a queue.
+/// Has a worker process read all of the workload's data through `node`, which empties a queue. Returns the result of
+/// each call, except for the empty one that marks the end of a log or a queue.
 pub fn read_all_data(world: &mut World<'_>, worker: usize, node: usize) -> Result<Result<Vec<Value>, CallError>, Stop> {
     let writes = counter_key(write_function(pool(world).table().kind));
     let results_max = world.clients().counts()[&writes].begun + EXCESS_RESULTS_MAX;

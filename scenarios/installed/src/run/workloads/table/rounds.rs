@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 use crate::{client::orders::RequestAction, spec::workloads::Function};
 
-/// The maximum number of operations that a worker performs back to back in one round. It is also the default.
+/// The maximum number of operations that a worker process performs back to back, before all workers pause. It is also
+/// the default.
 pub const BURST_LENGTH_MAX: u64 = 8;
 
 /// The number of keys that each read-only transaction covers in the final reads of the `transactions` workload.
@@ -39,8 +40,8 @@ pub struct RoundGenerator {
     accounts: Vec<Value>,
 }
 
-/// The sliding range of keys that transactions use. Moving on to new keys keeps the lists short, and it tests inserts,
-/// which databases treat differently from updates.
+/// The sliding range of keys that the `transactions` workload uses. Moving on to new keys keeps the lists short, and it
+/// tests inserts, which databases treat differently from updates.
 #[derive(Clone, Copy)]
 struct KeyWindow {
     /// The number of keys in the range.
@@ -50,6 +51,7 @@ struct KeyWindow {
 }
 
 impl RoundGenerator {
+    /// Creates a generator, and picks the run's share of writes and its range of keys from `stream`.
     pub fn new(kind: Kind, operation_interval: Nanos, burst_length: u64, mut stream: Stream) -> Self {
         let writes_per_eight = if kind == Kind::Queue { stream.range(3..=4) } else { stream.range(3..=6) };
         let key_window = KeyWindow { width: stream.range(3..=8), transactions_per_shift: 1 << stream.below(3) };
@@ -74,13 +76,14 @@ impl RoundGenerator {
         self.accounts = accounts;
     }
 
-    /// Picks the node that an operation is sent to at random. Returns an empty name if there is none.
+    /// Picks at random the node that an operation is sent to, and returns its name. The name is empty if there is no
+    /// node.
     pub fn pick_node(&mut self, node_names: &[String]) -> String {
         self.stream.pick(node_names).cloned().unwrap_or_default()
     }
 
-    /// Returns when a round starts, in nanoseconds since the fault phase began. The time is chosen at random on first
-    /// use, and is then the same for all workers.
+    /// Returns when a round (a burst of operations that all workers start together) starts, in nanoseconds since the
+    /// fault phase began. The time is chosen at random on first use, and is then the same for all workers.
     pub fn round_start_ns(&mut self, round: usize) -> u64 {
         while self.round_starts_ns.len() <= round {
             let pause_ns = self.stream.below(self.operation_interval.0.saturating_mul(2 * self.burst_length));
@@ -90,13 +93,15 @@ impl RoundGenerator {
         self.round_starts_ns[round]
     }
 
-    /// Generates the random operations that one worker performs in a round.
+    /// Generates the random operations that one worker process performs in a round, which is a burst that all workers
+    /// start together.
     pub fn operations_for_round(&mut self, round: usize) -> Vec<RequestAction> {
         let first = round as u64 * self.burst_length;
         (first..first + self.burst_length).map(|sequence_number| self.random_operation(sequence_number)).collect()
     }
 
-    /// Generates one operation for the fault phase. `sequence_number` counts a worker's operations.
+    /// Generates one operation for the fault phase. `sequence_number` is its position among one worker's operations,
+    /// and selects the keys of a transaction.
     fn random_operation(&mut self, sequence_number: u64) -> RequestAction {
         let is_write = self.stream.ratio(self.writes_per_eight, 8);
         match self.kind {
@@ -160,7 +165,7 @@ impl RoundGenerator {
                 RequestAction::Call { f, value: json!([["append", 0, self.unique_value()], ["r", 0, null]]) }
             }
             Kind::Counter => RequestAction::Call { f, value: self.stream.range(1..=5).into() },
-            // The first account is the richest, so it can pay.
+            // Move 1 from the first account, which is the richest and can pay, to the second.
             Kind::Bank => self.transfer(0, 1, 1),
             Kind::Lease => RequestAction::Hold { holder: self.unique_value() },
             _ => RequestAction::Call { f, value: self.unique_value().into() },
@@ -199,5 +204,6 @@ fn read_only_transaction(keys: &[u64]) -> RequestAction {
 
 /// Returns the user's function with which a kind of workload changes its data, such as `put` for a queue.
 pub fn write_function(kind: Kind) -> Function {
+    // The write function is listed first.
     Function::for_workload(kind)[0]
 }

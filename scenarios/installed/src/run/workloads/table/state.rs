@@ -1,4 +1,5 @@
-//! Tracks the workers of a `[workload.KIND]` table, sends them orders, and records the operations they print.
+//! Tracks the workers of a `[workload.KIND]` table, sends them batches of operations (*orders*), and records the
+//! operations they print.
 //!
 //! A *worker* is a client process that calls the user's functions, such as `put` and `take`, as the run orders. Each
 //! runs one operation at a time, so the functions need no locks. Their operations form the *history* that is checked.
@@ -49,7 +50,8 @@ const RESTART_DELAY: Nanos = Nanos::millis(500);
 /// Added to the numbers of the workers' operations, so that they do not collide with those of key operations.
 const OPERATION_NUMBER_OFFSET: u64 = 1_000_000;
 
-/// A worker with fewer unfinished orders than this receives its next round, however far away that round is.
+/// A worker process with fewer unfinished orders (batches of operations) than this receives its next batch, however far
+/// in the future that batch starts.
 const QUEUED_ORDERS_MIN: u32 = 2;
 
 /// The state of a `[workload.KIND]` table during a run: the worker processes that call the user's functions, the
@@ -70,7 +72,7 @@ pub struct WorkerPool {
     is_generating_load: bool,
     /// Whether each function succeeded once before the first fault.
     has_passed_trial: bool,
-    /// Whether a procedure, such as a restore, was allowed to lose writes.
+    /// Whether an admin procedure, such as a restore, was allowed to lose writes.
     may_have_lost_writes: bool,
     /// The result of the first `acquire` that got the lease. It had no rival, so it shows what a real grant looks like.
     first_grant: Option<Value>,
@@ -85,8 +87,8 @@ pub struct WorkerPool {
 pub enum WorkerRole {
     /// The workload's client with this `$CLIENT` number. A worker that replaces another takes over its number.
     Client(usize),
-    /// Reads, from the operator's machine, the data that must survive a procedure that may lose writes. The number
-    /// identifies this group of reads in the history.
+    /// Reads the data that must survive an admin procedure that may lose writes. It runs on the machine for admin
+    /// commands. The number identifies this group of reads in the history.
     LossReader(u64),
     /// Makes calls that are left out of the history, such as reads of replicas that may be stale or damaged.
     Probe,
@@ -97,7 +99,7 @@ struct Worker {
     role: WorkerRole,
     /// The user's functions that the worker announced when it started.
     functions: Vec<Function>,
-    /// The first round for which the worker has not received an order.
+    /// The first round (a burst of operations that all workers start together) that was not sent to this worker yet.
     next_round: usize,
     /// If the worker's next operations are final reads, the name of the machine whose replica they read.
     final_read_target: Option<String>,
@@ -147,6 +149,7 @@ impl WorkerPool {
         Rc::clone(&self.table)
     }
 
+    /// The generator of the workers' operations.
     pub fn generator(&mut self) -> &mut RoundGenerator {
         &mut self.generator
     }
@@ -156,7 +159,8 @@ impl WorkerPool {
         self.checker.as_ref().is_some_and(HistoryChecker::is_missing_acknowledged_write)
     }
 
-    /// Whether the history's checker has checked the result of at least one operation.
+    /// Whether the history's checker has checked the result of at least one operation. Otherwise, the run has not
+    /// tested the workload.
     pub fn has_checked_results(&self) -> bool {
         self.checker.as_ref().is_some_and(|checker| checker.results_checked() > 0)
     }
@@ -171,7 +175,8 @@ impl WorkerPool {
         self.workers.len() - 1
     }
 
-    /// Returns the function of some call that a worker began and has not finished, if there is one.
+    /// Returns the function of any one call that a worker began and has not finished, or `None` if no call is in
+    /// flight.
     pub fn pending_function(&self) -> Option<Function> {
         self.workers.iter().find_map(|worker| Some(worker.pending.as_ref()?.function))
     }
@@ -181,7 +186,8 @@ impl WorkerPool {
         self.has_passed_trial = true;
     }
 
-    /// Whether the trial, in which each function must succeed before the first fault, has begun and not passed.
+    /// Whether the run is still in this workload's fault-free first phase: workers were started, but not every function
+    /// has succeeded yet.
     pub fn is_in_trial(&self) -> bool {
         !self.workers.is_empty() && !self.has_passed_trial
     }
@@ -196,7 +202,7 @@ impl WorkerPool {
         self.inconclusive.take()
     }
 
-    /// Whether a procedure, such as a restore, was allowed to lose writes in this run.
+    /// Whether an admin procedure, such as a restore, was allowed to lose writes in this run.
     pub fn may_have_lost_writes(&self) -> bool {
         self.may_have_lost_writes
     }
@@ -225,8 +231,8 @@ impl WorkerPool {
         );
     }
 
-    /// Tells this pool's checker that a procedure may lose all writes, except those that were seen by the groups of
-    /// reads with the numbers in `kept_read_groups`.
+    /// Tells this pool's checker that an admin procedure, such as a restore, may lose all earlier writes except those
+    /// that certain reads saw. `kept_read_groups` identifies those reads, by the numbers in [`WorkerRole::LossReader`].
     pub fn allow_loss(&mut self, kept_read_groups: &[u64]) -> Result<(), Stop> {
         self.may_have_lost_writes = true;
         if let Some(checker) = &mut self.checker
@@ -245,20 +251,21 @@ impl WorkerPool {
         Ok(report)
     }
 
-    /// Starts a worker, and returns its index. Clients are spread over the client machines. Other workers run on the
-    /// operator's machine, if the system file needs one.
+    /// Starts a worker process, and returns its index. Workers that generate load are spread over the client machines.
+    /// The others run on the machine for admin commands if the system file needs one, and otherwise on the first client
+    /// machine.
     pub fn start(
         &mut self,
         WorkloadContext { core, programs, clients, .. }: &mut WorkloadContext<'_, '_>,
         role: WorkerRole,
     ) -> Result<usize, Stop> {
-        let (number, host) = match role {
+        let (client_number, host) = match role {
             WorkerRole::Client(number) => (number, core.machines.client(number % core.system.client.count as usize)),
             _ if core.system.operator.is_needed() => (0, core.machines.operator()),
             WorkerRole::LossReader(_) | WorkerRole::Probe => (0, core.machines.client(0)),
         };
         let worker = self.workers.len();
-        let program = worker_program(&core.machines, &self.table, number);
+        let program = worker_program(&core.machines, &self.table, client_number);
         clients.start(core, programs, (worker_id(worker), host), program, Some(self.table.kind.as_str()))?;
         self.workers.push(Worker {
             role,
@@ -270,8 +277,8 @@ impl WorkerPool {
         Ok(worker)
     }
 
-    /// Starts or resumes the random operations: sends orders to the running clients, and starts the missing ones. Does
-    /// nothing outside the fault phase.
+    /// Starts or resumes the random operations: sends operations to the running clients, and starts the missing ones.
+    /// Does nothing outside the fault phase.
     pub fn resume(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
         if self.is_generating_load || context.core.phase() != Phase::Work {
             return Ok(());
@@ -308,17 +315,19 @@ impl WorkerPool {
         Ok(())
     }
 
-    /// Sends a client the random operations for its upcoming rounds, until it has enough queued. Rounds that are
-    /// already over are skipped. Does nothing for other workers, or while no random operations are being generated.
+    /// Sends a worker the random operations for its upcoming rounds (bursts that all workers start together), until it
+    /// has enough queued. Rounds that are already over are skipped. Does nothing unless the worker is a
+    /// [`WorkerRole::Client`], and random operations are being generated.
     fn send_orders(
         &mut self,
         WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
         worker: usize,
     ) -> Result<(), Stop> {
         let id = worker_id(worker);
-        let nodes = match core.plan.knobs.get(knobs::PACE) {
-            0 => core.machines.data_nodes(),
-            _ => traffic::reachable_data_nodes(core, clients.get(id).host()),
+        let nodes = if core.plan.knobs.get(knobs::PACE) == 0 {
+            core.machines.data_nodes()
+        } else {
+            traffic::reachable_data_nodes(core, clients.get(id).host())
         };
         let node_names = core.machines.names_of(nodes);
         let state = &mut self.workers[worker];
@@ -377,7 +386,7 @@ impl WorkerPool {
     /// Handles the exit of a worker that the run did not kill.
     ///
     /// A worker that exits during startup may have been hit by a fault, and is replaced later. If it exits after it
-    /// asked for orders, or if its command does not exist, the run stops without a verdict.
+    /// announced that it accepts operations, or if its command does not exist, the run stops without a verdict.
     pub fn handle_exit(
         &self,
         WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
@@ -402,8 +411,8 @@ impl WorkerPool {
         Ok(())
     }
 
-    /// Handles a line of a worker's output, which may report a call, its result, or a finished order. Returns false if
-    /// it is ordinary output that belongs in the log.
+    /// Handles a line of a worker's output, which may report a call, its result, or a finished batch of operations.
+    /// Returns false if it is ordinary output that belongs in the log.
     pub fn handle_line(
         &mut self,
         context: &mut WorkloadContext<'_, '_>,
@@ -470,9 +479,11 @@ impl WorkerPool {
         self.add_to_history(core, worker, clients.get(worker_id(worker)).host(), printed.at_ns, operation)
     }
 
-    /// Handles a worker's report that its call returned `value`, which is the error unless `answer` is `Ok`. Normalises
-    /// the result, counts it, adds it to the history, and saves it if the run may be waiting for it. Stops the run
-    /// without a verdict if the result has the wrong form for that function.
+    /// Handles a worker's report that its call returned. `value` is the result if `answer` is `Ok`, and the error
+    /// otherwise.
+    ///
+    /// It normalises the result, counts it, adds it to the history, and saves it if the run may be waiting for it.
+    /// Stops the run without a verdict if the result has the wrong form for that function.
     fn end_call(
         &mut self,
         WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
@@ -516,7 +527,7 @@ impl WorkerPool {
         self.add_to_history(core, worker, host, at_ns, operation)
     }
 
-    /// Stops the run without a verdict if the user's `acquire` seems to refuse the lease with a value such as 0.
+    /// Stops the run without a verdict if the user's `acquire` seems to signal a refused lease with a value such as 0.
     /// `grant` is the normalised form of `raw_result`.
     ///
     /// The Python module treats every result except `False` and `None` as a grant, so the worker would later release a
@@ -550,6 +561,7 @@ impl WorkerPool {
         if self.workers[worker].role == WorkerRole::Probe {
             return Ok(());
         }
+        // The event is not recorded yet, so 0 stands in for its sequence number.
         if let Some(checker) = &mut self.checker
             && let Err(error) = checker.observe(0, time_ns, &operation)
         {
@@ -574,7 +586,8 @@ fn worker_program(machines: &Machines<'_>, table: &WorkloadTable, number: usize)
     }
 }
 
-/// Returns the key under which [`clients::Clients`], which all workloads share, counts the calls of a table's function.
+/// Returns the descriptor under which [`clients::Clients`], which all workloads share, counts the calls of one of the
+/// user's functions, such as `put`.
 pub fn counter_key(function: Function) -> clients::ClientFunction {
     clients::ClientFunction {
         workload: NAME,

@@ -36,11 +36,12 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Records what this run contributes to the things that some run must show before a campaign passes: that each
-/// `[workload.KIND]` table was checked, that its functions kept working, and that it ran together with each admin task
-/// and upgrade. `is_complete_run` says whether the run got through all of its phases.
+/// Records what this run tested: that its `[workload.KIND]` table was checked, that the table's functions kept working,
+/// and which admin tasks and upgrades ran together with it. A set of runs passes only if each of these holds in at
+/// least one run. `is_complete_run` says whether the run got through all of its phases.
 ///
-/// If the run ended in the workload's trial, returns a row for the summary that says so instead.
+/// Returns additional rows for the summary. The only such row says that the workload already failed before the first
+/// fault.
 pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u64)> {
     let mut workload_name = None;
     if let Some(pool) = world.find_state::<WorkerPool>() {
@@ -57,7 +58,8 @@ pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u
 
     for (index, admin) in world.system().operator.admins.iter().enumerate() {
         let last_step = admin.steps.len() as u64;
-        if world.operator().has_succeeded(index, last_step, None) {
+        let any_node = None;
+        if world.operator().has_succeeded(index, last_step, any_node) {
             record_combination(world, &admin.name, workload_name);
         }
     }
@@ -68,7 +70,7 @@ pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u
 }
 
 /// Requires that an admin task or an upgrade is tested together with each `[workload.KIND]` table in some run, and
-/// records that this run did so for `workload_name`.
+/// records that this run did so for the table `workload_name`. That is `None` if the run used only keys.
 ///
 /// A run uses only one table, so a task that passes with it may still destroy the data of another.
 fn record_combination(world: &mut World<'_>, task_name: &str, workload_name: Option<&str>) {

@@ -19,7 +19,8 @@ use crate::{
     spec::workloads::Function,
 };
 
-/// Starts the workload's clients and its history, and returns once each of the user's functions has succeeded.
+/// Runs the fault-free first phase of a `[workload.KIND]` table: starts its clients and its history, and returns once
+/// each of the user's functions has succeeded.
 pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
     let table = pool(world).table();
     let name = table.kind.as_str();
@@ -58,7 +59,8 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
 /// Has the first worker retry one of the user's functions until it gives a useful result on some node, and returns that
 /// result. Stops the run without a verdict if it still fails after the recovery time.
 fn require_success(world: &mut World<'_>, function: Function) -> Result<Value, Stop> {
-    let result = world.retry(|world, _| call_on_any_node(world, 0, function))?;
+    let first_worker = 0;
+    let result = world.retry(|world, _| call_on_any_node(world, first_worker, function))?;
     result.or_else(|error| {
         fail("client-works", format!("no `{}` succeeded, although no fault occurred: {error}", function.as_str()))
     })

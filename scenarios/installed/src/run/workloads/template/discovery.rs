@@ -1,8 +1,8 @@
 //! Finds the Antithesis test templates in the machines' images, and classifies their commands by name.
 //!
-//! Each directory in [`TEMPLATES`] is a template, and each executable file in it with a known prefix is a command. The
-//! same template may have commands on several machines. Mistakes in this layout stop the run with a hint, because the
-//! commands would otherwise silently never run.
+//! Each directory in [`TEMPLATE_DIRECTORY`] is a template, and each executable file in it with a known prefix is a
+//! command. The same template may have commands on several machines. Mistakes in this layout stop the run with a hint,
+//! because the commands would otherwise silently never run.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -56,15 +56,16 @@ const COMMAND_PREFIXES: [(&str, CommandKind); 7] = [
 const EXECUTE_BITS: u32 = 0o111;
 
 impl CommandKind {
-    /// The kinds of commands that generate the load during the faults.
+    /// The kinds of commands that generate the load during the faults. Antithesis calls them drivers.
     pub const DRIVERS: [Self; 3] = [Self::Parallel, Self::Serial, Self::Singleton];
 
-    /// Classifies a file in a template by its prefix. Returns `None` if it has none of the known ones.
+    /// Classifies a file in an Antithesis test template by its prefix, such as `first_`. Returns `None` if it has none
+    /// of the known ones.
     fn from_file_name(name: &str) -> Option<Self> {
         COMMAND_PREFIXES.into_iter().find(|(prefix, _)| name.starts_with(prefix)).map(|(_, kind)| kind)
     }
 
-    /// Whether this is a parallel, serial or singleton driver.
+    /// Whether this kind of command generates load during the faults: a parallel, serial or singleton driver.
     pub fn is_driver(self) -> bool {
         Self::DRIVERS.contains(&self)
     }
@@ -79,7 +80,7 @@ pub struct TemplateCommand {
     pub name: String,
 }
 
-/// The results so far of scanning the machines for test templates.
+/// The results so far of scanning the machines for Antithesis test templates, which are directories of test commands.
 #[derive(Default)]
 struct Scan {
     /// The commands that can run, by the name of their template.
@@ -90,8 +91,9 @@ struct Scan {
     skipped: Vec<Term>,
 }
 
-/// Returns the commands of all test templates on the started machines that run an image, by the name of their template.
-/// Stops the run without a verdict if a command is misplaced, is not executable, or has no running machine.
+/// Returns the commands of all Antithesis test templates, by the name of their template. It searches the started
+/// machines that run a container image. Stops the run without a verdict if a command is misplaced, is not executable,
+/// or has no running machine.
 pub fn find_templates(
     WorkloadContext { core, programs, servers, .. }: &mut WorkloadContext<'_, '_>,
 ) -> Result<BTreeMap<String, Vec<TemplateCommand>>, Stop> {
@@ -117,7 +119,8 @@ pub fn find_templates(
 }
 
 impl Scan {
-    /// Adds the template commands on one machine. `has_exited` says that its program was a one-off job that is done.
+    /// Adds the commands of the Antithesis test templates on one machine. `has_exited` says that the machine's program
+    /// was a one-off job that is done.
     fn add_machine(&mut self, core: &Core<'_>, node: usize, has_exited: bool) -> Result<(), Stop> {
         let resolve = |name: &str| resolve_template_path(core, node, name);
         for template in list_entries(&resolve("")) {
@@ -158,21 +161,22 @@ impl Scan {
     }
 }
 
-/// Returns the path at which the harness can read `name`, an entry below a machine's template directory. Links are
-/// followed inside that machine's root. The path is empty if that fails.
+/// Returns the path at which the harness can read `name`, an entry below a machine's directory of Antithesis test
+/// templates. Links are followed inside that machine's root. The path is empty if that fails.
 fn resolve_template_path(core: &Core<'_>, node: usize, name: &str) -> PathBuf {
     core.cluster.follow_links(node as HostId, &Path::new(TEMPLATE_DIRECTORY).join(name)).unwrap_or_default()
 }
 
-/// Returns the sorted names in a directory, except those with the prefix `helper_`, which marks a file that is not a
-/// template or a command. A directory that cannot be read counts as empty.
+/// Returns the sorted names in a directory, except those with the prefix `helper_`, with which Antithesis marks a file
+/// that is neither a test template nor a command. A directory that cannot be read counts as empty.
 fn list_entries(directory: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     names.filter(|name| !name.starts_with("helper_")).collect()
 }
 
-/// Stops the run without a verdict, because a template command cannot run on a machine whose main program has exited.
+/// Stops the run without a verdict, because a command of an Antithesis test template cannot run on a machine whose main
+/// program has exited.
 pub fn fail_exited_machine<T>(core: &Core<'_>, node: usize, command: &str) -> Result<T, Stop> {
     fail("template", format!("`{}` has ended before `{command}`; let it run `sleep infinity`", core.machine_name(node)))
 }

@@ -21,7 +21,7 @@ use crate::{
     spec::{images::TEMPLATE_DIRECTORY, obligations::ObligationKind},
 };
 
-/// The way in which a command of a test template failed.
+/// The way in which a command of an Antithesis test template failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TemplateCommandError {
     #[error("{status}{}", .log_tail.as_ref().map(|line| format!(": {line}")).unwrap_or_default())]
@@ -40,12 +40,13 @@ pub struct TemplateRunner {
     parallel_max: u64,
     /// The mean time between two attempts to start a driver, averaged over the batches.
     driver_interval: Nanos,
+    /// Whether any command that generates load (a driver) was started. A singleton driver starts only if none was.
     has_started_driver: bool,
     /// Whether any command was killed, or failed because its machine stopped. That rules out a `finally_` command.
     was_any_interrupted: bool,
 }
 
-/// A template command that was started and has not exited.
+/// A command of an Antithesis test template that was started and has not exited.
 struct RunningCommand {
     command: TemplateCommand,
     /// The number of times that its node had started when the command began. A higher count shows a restart since.
@@ -55,13 +56,15 @@ struct RunningCommand {
 }
 
 impl TemplateRunner {
-    /// Picks one of the test templates on the machines, and how hard to drive it. Returns `None` if there is none.
+    /// Picks one of the Antithesis test templates (directories of test commands) on the machines, and how much load to
+    /// generate with it. Returns `None` if there is none.
     ///
     /// It also declares that each command of each eligible template must succeed in some run.
     pub fn for_random_template(context: &mut WorkloadContext<'_, '_>) -> Result<Option<Self>, Stop> {
         let templates = eligible_templates(context)?;
         for command in templates.iter().flatten() {
-            context.assertions.property(COMMAND_ASSERTION, &command.name, true);
+            let must_hit = true;
+            context.assertions.property(COMMAND_ASSERTION, &command.name, must_hit);
             context.core.obligations.declare(ObligationKind::Command.named(&command.name));
             context.core.obligations.declare(ObligationKind::Template.named(""));
         }
@@ -69,6 +72,7 @@ impl TemplateRunner {
         let mut stream = Seed::new(context.core.plan.seed).split("template").stream();
         let Some(mut commands) = stream.pick(&templates).cloned() else { return Ok(None) };
         choose_drivers(&mut commands, &mut stream);
+        // Up to 1, 2, 4, 8 or 16 drivers run at once, and one starts every 200, 400 or 800 ms on average.
         let parallel_max = 1 << stream.below(5);
         let driver_interval = Nanos::millis(200 << stream.below(3));
         Ok(Some(Self {
@@ -82,18 +86,18 @@ impl TemplateRunner {
         }))
     }
 
-    /// Returns the template's commands that have one of these kinds.
+    /// Returns the commands of the chosen Antithesis test template that have one of these kinds.
     fn commands_with_kinds(&self, kinds: &[CommandKind]) -> Vec<TemplateCommand> {
         self.commands.iter().filter(|command| kinds.contains(&command.kind)).cloned().collect()
     }
 
-    /// The number of running template commands of one kind.
+    /// The number of running commands of one kind in the chosen Antithesis test template.
     fn running_count(&self, kind: CommandKind) -> u64 {
         self.running.values().filter(|running| running.command.kind == kind).count() as u64
     }
 
-    /// Picks one of the template's commands with one of these kinds at random. `finally_` commands are left out if any
-    /// earlier command was interrupted.
+    /// Picks a random command of the Antithesis test template that has one of these kinds, or `None` if there is none.
+    /// `finally_` commands are left out if any earlier command was interrupted.
     pub fn pick_command(&mut self, kinds: &[CommandKind]) -> Option<TemplateCommand> {
         let mut candidates = self.commands_with_kinds(kinds);
         if self.was_any_interrupted {
@@ -102,17 +106,19 @@ impl TemplateRunner {
         self.stream.pick(&candidates).cloned()
     }
 
-    /// Whether any of the template's commands was started and has not exited.
+    /// Whether any command of the Antithesis test template was started and has not exited.
     pub fn is_any_running(&self) -> bool {
         !self.running.is_empty()
     }
 
-    /// Whether the template amounts to a single test: a singleton driver, with no command beside it or after it.
+    /// Whether the Antithesis test template amounts to a single test: a `singleton_driver_` command, with no command
+    /// beside it or after it.
     pub fn is_single_test(&self) -> bool {
         self.commands.iter().all(|command| matches!(command.kind, CommandKind::First | CommandKind::Singleton))
     }
 
-    /// Whether the template's only test is a singleton driver, and that driver has exited. Later faults test nothing.
+    /// Whether the only test in the Antithesis test template is a `singleton_driver_` command, and that command has
+    /// exited. Later faults test nothing.
     pub fn has_single_test_finished(&self) -> bool {
         self.is_single_test() && self.has_started_driver && !self.is_any_running()
     }
@@ -122,15 +128,16 @@ impl TemplateRunner {
         self.running_count(CommandKind::Singleton) > 0
     }
 
-    /// Kills the template's commands that are still running. They count as neither passed nor failed.
+    /// Kills the commands of the Antithesis test template that are still running. They count as neither passed nor
+    /// failed.
     pub fn kill_all(&mut self, core: &mut Core<'_>) {
         for program in std::mem::take(&mut self.running).into_keys() {
             core.cluster.kill_program(program);
         }
     }
 
-    /// Tries to start a random number of drivers, and sometimes an `anytime_` command, and schedules the next batch.
-    /// Does nothing once the fault phase is over.
+    /// Tries to start a random number of drivers (the commands of an Antithesis test template that generate load), and
+    /// sometimes an `anytime_` command. It also schedules the next batch. Does nothing once the fault phase is over.
     ///
     /// Computation takes no simulated time, so commands only overlap if they start together.
     pub fn start_next_batch(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
@@ -151,8 +158,9 @@ impl TemplateRunner {
         Ok(())
     }
 
-    /// Picks a driver or an `anytime_` command with one of these kinds on a machine that is up. Starts it, unless the
-    /// rules for its kind forbid that, given the commands that are running.
+    /// Picks a random command of the Antithesis test template that has one of these kinds, and whose machine is up. It
+    /// starts that command unless the running ones rule it out. For example, a serial driver never runs beside another
+    /// driver.
     fn try_start_random(&mut self, context: &mut WorkloadContext<'_, '_>, kinds: &[CommandKind]) -> Result<(), Stop> {
         let mut candidates = self.commands_with_kinds(kinds);
         candidates.retain(|command| context.servers.is_up(command.node));
@@ -173,7 +181,7 @@ impl TemplateRunner {
         Ok(())
     }
 
-    /// Starts a template command on its machine, without waiting for it.
+    /// Starts a command of the Antithesis test template on its machine, without waiting for it.
     pub fn start(
         &mut self,
         WorkloadContext { core, programs, .. }: &mut WorkloadContext<'_, '_>,
@@ -197,8 +205,8 @@ impl TemplateRunner {
         }
     }
 
-    /// Passes the exit status of a template command to the checkers. A failure is ignored if the command got SIGKILL,
-    /// or if its machine was stopped or restarted while it ran.
+    /// Passes the exit status of a command of the Antithesis test template to the checkers. A failure is ignored if the
+    /// command got SIGKILL, or if its machine was stopped or restarted while it ran.
     pub fn handle_exit(
         &mut self,
         context: &mut WorkloadContext<'_, '_>,
@@ -228,9 +236,9 @@ impl TemplateRunner {
     }
 }
 
-/// Returns the commands of each test template that a run may choose: all templates on the machines, or only the one
-/// that the system file names. Stops the run without a verdict if that one is missing, or if a template has nothing to
-/// run during the faults.
+/// Returns the commands of each Antithesis test template that a run may choose: all templates on the machines, or only
+/// the one that the system file names. Stops the run without a verdict if the named template is missing, or if a
+/// template has nothing to run during the faults.
 fn eligible_templates(context: &mut WorkloadContext<'_, '_>) -> Result<Vec<Vec<TemplateCommand>>, Stop> {
     let mut templates = find_templates(context)?;
     if let Some(wanted) = &context.core.system.template {
@@ -253,8 +261,9 @@ fn eligible_templates(context: &mut WorkloadContext<'_, '_>) -> Result<Vec<Vec<T
     Ok(templates.into_values().collect())
 }
 
-/// Removes drivers from a template's commands, so that a run has either one singleton driver, or a mix of the parallel
-/// and serial ones. A randomly picked driver decides which.
+/// Chooses which drivers (the commands of an Antithesis test template that generate load) a run uses, and removes the
+/// others from `commands`. It picks one driver at random. If that is a singleton driver, it is the only one left.
+/// Otherwise, all parallel and serial drivers stay.
 fn choose_drivers(commands: &mut Vec<TemplateCommand>, stream: &mut Stream) {
     let drivers: Vec<TemplateCommand> = commands.iter().filter(|command| command.kind.is_driver()).cloned().collect();
     match stream.pick(&drivers) {
@@ -266,14 +275,15 @@ fn choose_drivers(commands: &mut Vec<TemplateCommand>, stream: &mut Stream) {
     }
 }
 
-/// Records the result of a template command as an assertion that held or failed. The checkers report the latter as a
-/// violation.
+/// Records the result of a command of an Antithesis test template as an assertion that held or failed. The checkers
+/// report the latter as a violation.
 pub fn record_result(
     WorkloadContext { core, assertions, .. }: &mut WorkloadContext<'_, '_>,
     command: &TemplateCommand,
     result: Result<(), TemplateCommandError>,
 ) {
-    let property = assertions.property(COMMAND_ASSERTION, &command.name, true);
+    let must_hit = true;
+    let property = assertions.property(COMMAND_ASSERTION, &command.name, must_hit);
     let message = Text::from(&command.name[..]);
     let kind = Text::from(COMMAND_ASSERTION);
     let fact = match result {

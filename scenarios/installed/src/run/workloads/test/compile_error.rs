@@ -41,8 +41,8 @@ pub enum BuildError {
     /// The build failed, and so did the download of its dependencies afterwards.
     #[error("{build_output}\n{download_output}")]
     DownloadFailed { build_output: String, download_output: String },
-    /// The wrapper that records how the build tool starts each test binary saved such a call in the directory `record`,
-    /// but not its environment variables.
+    /// A wrapper saves how the build tool starts each test binary. It saved such a call in the directory `record`, but
+    /// without its environment variables.
     #[error("{record} has no variables")]
     MissingVariables { record: String },
 }

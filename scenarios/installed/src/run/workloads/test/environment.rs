@@ -40,11 +40,12 @@ pub const RESULTS_DIRECTORY: &str = "results";
 pub struct TestEnvironment {
     /// The project, opened on the host, until it is copied to a machine.
     workspace: Option<Workspace>,
-    /// Patterns for the project's top-level entries, until it is copied to a machine. They answer a campaign that asks
-    /// which files the test uses before any run. Always empty for an isolated test.
+    /// Patterns for the project's top-level entries, such as `/here/src/**`. They stand in for the files that the test
+    /// uses, until the project is copied to a machine and the real uses are tracked. Always empty for an isolated test.
     pending_file_patterns: Vec<String>,
     /// The project's directory on the host, without links.
     project: PathBuf,
+    /// The machine and the path to which the project was copied, or `None` before that.
     installed: Option<ProjectCopy>,
 }
 
@@ -109,10 +110,11 @@ impl TestEnvironment {
         self.installed.as_ref().map(|copy| copy.host)
     }
 
-    /// Returns the names under which a plan records the host files that the test depends on.
+    /// Returns the paths and patterns of the host files that the test depends on, for a plan to record as its inputs.
     ///
-    /// For an isolated test, these cover the whole copy of the project. Otherwise they are the files that the test
-    /// used, in the copy or through overlays, with fixed prefixes in place of the project and home directories.
+    /// An isolated test (one that does not inherit the user's shell) depends on the whole copy of the project. Any
+    /// other test depends on the files that it used, in the copy or elsewhere on the host. Fixed prefixes replace the
+    /// project and home directories, so that the paths are portable.
     pub fn used_files(&self, core: &mut Core<'_>) -> Vec<String> {
         let Some(shell) = core.system.shell() else {
             let entries = Workspace::copied(project_files::is_hidden_from_isolated_test).into_iter();
@@ -153,13 +155,15 @@ impl TestEnvironment {
         };
         // A test may open files until it reaches the hard limit, so it must see the limit that the machine really has.
         let script = format!("ulimit -n {DESCRIPTORS} 2>&-; {enter_directory} || exit; {line}");
+        // The first ID is the user's. An isolated test runs as root.
         let user = config.shell.as_ref().and_then(|shell| shell.ids.first().copied()).unwrap_or(0);
         Some((Program { environment, ..Program::shell(&script, "") }, user))
     }
 }
 
-/// Opens the project for an isolated test, which sees its copy at the project's real path and at the `directory` of
-/// `[test]`. `mentioned_paths` are the absolute paths in the test's commands and variables.
+/// Opens the project for an isolated test, which does not inherit the user's shell environment. That test sees its copy
+/// at the project's real path, and at the `directory` of `[test]`. `mentioned_paths` are the absolute paths in the
+/// test's commands and variables.
 fn open_isolated_workspace(config: &test::Test, project: &Path, mentioned_paths: &[PathBuf]) -> io::Result<Workspace> {
     // A machine has its own /tmp, but a virtual environment or a tool that the test needs may be in the host's.
     let top_level_tmp_entry = |path: &PathBuf| {
@@ -229,8 +233,9 @@ fn replace_prefix(path: PathBuf, prefixes: &[(&Path, &str)]) -> PathBuf {
     path
 }
 
-/// Finds everything that looks like an absolute path in some shell commands or values of environment variables. The
-/// result is sorted, and has no duplicates. A whole text counts as well as its words, so a path may contain spaces.
+/// Finds everything that looks like an absolute path in some shell commands or values of environment variables, so that
+/// those paths can be made visible to the test. The result is sorted, and has no duplicates. A whole text counts as
+/// well as its words, so a path may contain spaces.
 pub fn absolute_paths_in<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<PathBuf> {
     let words = texts.flat_map(|text| text.split([' ', ':', '=', '\'', '"', ';', ',']).chain([text]));
     let paths: BTreeSet<PathBuf> = words.filter(|word| word.starts_with('/')).map(PathBuf::from).collect();

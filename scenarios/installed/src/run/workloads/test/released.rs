@@ -18,7 +18,7 @@ use crate::{
 pub struct RawOutput {
     /// The lines, without colour codes, and with tabs replaced by spaces.
     lines: Vec<String>,
-    /// The reason to distrust exit status 0, if some line was the summary of a runner that failed.
+    /// Set if some line was a test runner's summary of a failure. Exit status 0 cannot be trusted then.
     pub hidden_failure: Option<ResultsError>,
 }
 
@@ -41,10 +41,11 @@ impl RawOutput {
         cases_run(&self.lines())
     }
 
-    /// Returns one failure for each case that the output names as failed, plus one for the test as a whole if those do
-    /// not explain how it ended. `exit_status` is `None` if the test timed out. Exit status 0 gives no failures.
+    /// Returns one failure for each test case that the output names as failed. It adds one for the test as a whole if
+    /// the failed cases do not explain how it ended. `exit_status` is `None` if the test timed out. Exit status 0 gives
+    /// no failures.
     pub fn guess_failures(&self, exit_status: Option<ProcessStatus>, timeout: Nanos) -> Vec<TestFailure> {
-        // The first value is the start of the fingerprint's site, and the second is for the message.
+        // `site_prefix` goes into the fingerprint, and `outcome` into the message.
         let (site_prefix, outcome) = match exit_status.map(|status| status.code) {
             Some(Some(0)) => return Vec::new(),
             Some(Some(code)) => (frozen::TEST_EXIT, format!("exits with status {code}")),

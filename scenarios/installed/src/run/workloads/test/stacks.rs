@@ -33,7 +33,8 @@ pub fn collect_stacks(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let hung_at_ns = world.now_ns();
     let host = host as HostId;
 
-    // This skips the processes that handle Python's signal. That includes Go, which handles every signal.
+    // This skips the processes that handle the signal for Python's stacks. Go processes are among them, because Go
+    // handles every signal.
     let processes = world.cluster().stacks(host, STACKS_SIGNAL);
     let native_processes = processes.iter().filter(|process| process.name != "java");
     let native_stacks: Vec<String> = native_processes.flat_map(format_native_stacks).collect();
@@ -82,6 +83,7 @@ fn format_native_stacks(ProcessStacks { name, threads, .. }: &ProcessStacks) -> 
         } else {
             format!("{count} threads of `{name}` wait")
         };
+        // A frame without a symbol is shown as a file and an offset.
         let has_symbols = frames.iter().any(|frame| !frame.contains("+0x"));
         lines.push(format!("{subject} in `{call}`{}", if has_symbols { ":" } else { "" }));
         if has_symbols {

@@ -38,7 +38,7 @@ pub struct TestRun {
     environment: TestEnvironment,
     /// Hides the values of secret environment variables in the test's output.
     secrets: Mask,
-    /// The test's programs that were started, in the order of the parts in its [`Commands`].
+    /// The test's programs that were started, in the order of the parts in its [`TestCommands`].
     programs: Vec<ProgramId>,
     results: ResultState,
     /// The exit status of the test as a whole: that of its first program that failed, or else 0. `None` until the
@@ -52,7 +52,7 @@ pub struct TestRun {
 /// The source of a test's results, and how far their collection has come.
 enum ResultState {
     /// The runner is not asked for results, so failures are guessed from this output. A `[test]` table without the
-    /// `surroundings` key stays in this state, and any other leaves it before the test starts.
+    /// `surroundings` key stays in this state. With that key, the state changes before the test starts.
     Guessing(RawOutput),
     /// The test is running, and its runner reports each case.
     Collecting(ResultCollector),
@@ -101,8 +101,8 @@ impl TestRun {
         &self.environment
     }
 
-    /// Copies the project to the simulated machine `host`. Unless the `[test]` table lacks the `surroundings` key, it
-    /// also sets up the directory in which the runner reports its results.
+    /// Copies the project to the simulated machine `host`. If the `[test]` table has the `surroundings` key, it also
+    /// sets up the directory in which the test runner, such as pytest, reports its results.
     pub fn prepare_machine(&mut self, core: &mut Core<'_>, host: usize, commands: &TestCommands) -> Result<(), Stop> {
         self.environment.install(core, host)?;
         if let Some(config) = &core.system.test
@@ -115,13 +115,14 @@ impl TestRun {
         Ok(())
     }
 
-    /// Whether the test's results come from its runner, instead of being guessed from its output. This is only known
-    /// after [`Self::prepare_machine`].
+    /// Whether the test's results come from its runner, such as pytest, instead of being guessed from its output. This
+    /// is only known after [`Self::prepare_machine`].
     pub fn uses_runner_results(&self) -> bool {
         !matches!(self.results, ResultState::Guessing(_))
     }
 
-    /// Records that the test's next program was started. Programs must start in the order of their parts.
+    /// Records that the test's next program was started. Programs must start in the order of the parts in
+    /// [`TestCommands`].
     pub fn record_start(&mut self, program: ProgramId) {
         if let ResultState::Collecting(results) = &mut self.results {
             results.start(self.programs.len());
@@ -211,7 +212,8 @@ impl TestRun {
             return fail(NO_CASE_RAN, format!("the test has run no case, so it proves nothing; {remedy}"));
         }
 
-        // The run without the simulation showed that these failures are differences from Linux, not the test's fault.
+        // A comparison with an unsimulated run showed that these failures come from the simulator's differences from
+        // Linux. They are not the test's fault.
         let is_caused_by_simulation = |failure: &TestFailure| {
             config.baseline_differences.iter().any(|pattern| wildcard::matches(pattern, &failure.fingerprint()))
         };
@@ -257,14 +259,15 @@ impl TestRun {
         }
     }
 
-    /// Removes the failures that the system file lists in `known`, so that the run can still pass. This requires that
-    /// some case passed, and that no failure stopped the runner early. Otherwise a known failure ends the run, which
-    /// then proves nothing.
+    /// Removes the failures that the system file lists in `known`, so that the run can still pass. It does so only if
+    /// some case passed, and no failure stopped the test runner early. Otherwise the run tested too little, so the
+    /// known failure stays and ends it.
     fn remove_known_failures(&mut self, failures: &mut Vec<TestFailure>, known: &[KnownEntry]) {
         let ResultState::Collected { report, .. } = &self.results else { return };
         let has_passed_case = report.cases.iter().flatten().any(|case| case.outcome == CaseOutcome::Passed);
         if has_passed_case && !report.is_cut_short {
-            // An entry that names a cause only matches some runs, and only the harness knows which, so it stays.
+            // An entry that names a cause matches only some runs, and only the harness knows which. So its failures
+            // stay in the list.
             let tolerated = failures.extract_if(.., |failure| always_accepts(known, &failure.fingerprint()));
             self.tolerated_fingerprints = tolerated.map(|failure| failure.fingerprint()).collect();
         }
