@@ -21,7 +21,7 @@
 //! | `check` | the checkers, and the evidence that a run exercised what the system file declares; both see only events |
 //! | `client` | the client protocol, and the client that runs the user's commands |
 //! | `runners` | recognises test runners, such as pytest, and reads their results |
-//! | `facts` | the events that programs and clients cause, the excuses that relax checkers, and the frozen fingerprint phrases |
+//! | `facts` | the events that programs and clients cause, the events that relax a checker, and the fixed phrases in fingerprints |
 //! | `spec` | parses system files and compose files, and defines the steps and knobs of plans |
 //! | `log_tail` | finds the cause of an exit or a crash in the last lines of a log |
 

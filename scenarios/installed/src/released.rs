@@ -34,7 +34,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Installed;
 
-/// The default scenario, `faults`, which generates random plans, adapted to the released plan type.
+/// The default scenario, `faults`, which generates random plans. This copy returns them as the released plan type.
 const FAULTS_SCENARIO: Scenario<Installed> = Scenario {
     name: FAULTS.name,
     doc: FAULTS.doc,
@@ -141,7 +141,8 @@ impl System for Installed {
     }
 }
 
-/// Converts a released plan to the type that the rest of the crate uses. This parses its system file again.
+/// Converts a plan of the released [`Installed`] to the private type that the rest of the crate uses. This parses the
+/// plan's system file again.
 fn to_private_plan(plan: &Plan<Installed>) -> Plan<spec::Installed> {
     convert_plan(plan.clone(), |setup| setup.to_system_file())
 }
@@ -151,7 +152,8 @@ fn to_released_plan(plan: Plan<spec::Installed>) -> Plan<Installed> {
     convert_plan(plan, Description::from_system_file)
 }
 
-/// Changes the system type of a plan. Only the setup needs converting, because both types have the same steps.
+/// Changes the system type of a plan. Only the setup (the parsed system file) needs converting, because both types have
+/// the same steps.
 fn convert_plan<A, B>(plan: Plan<A>, convert_setup: fn(A::Setup) -> B::Setup) -> Plan<B>
 where
     A: System<Action = Action>,

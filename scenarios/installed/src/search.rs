@@ -1,12 +1,16 @@
 //! Generates the random plans for a system file.
 //!
-//! [`Planner`] turns a scenario name and a seed into a plan. Each admin table has a scenario that injects faults while
-//! the table runs, and the upgrade has one too. That table or upgrade is the scenario's *subject*. The `faults`
-//! scenario has no subject, and mixes them with everything else that the system does.
+//! [`Planner`] turns a scenario name and a seed into a plan. An *admin table* is an operator task, such as a
+//! compaction, that the system file defines in `[admin.NAME]`. Each one has a scenario that injects faults while the
+//! task runs, and the upgrade has one too. That task or upgrade is the scenario's *subject*. The `faults` scenario has
+//! no subject, and mixes them with everything else that the system does.
 //!
-//! The seed selects a *family* of plans, such as long rounds or sweeps, and that family generates the steps.
-//! `search/README.md` describes each family. A plan depends only on the system file, the focus and the seed. Adding,
-//! removing or reordering a use of a random stream changes the plans of existing seeds.
+//! To aim its faults, the search first performs *recording runs*, which observe the system's file operations, system
+//! calls, functions and log lines.
+//!
+//! The seed selects a *family* of plans, such as long rounds or rotations, and that family generates the steps.
+//! `search/README.md` describes each family. A plan depends only on the system file, the `--focus` words and the seed.
+//! Adding, removing or reordering a use of a random stream changes the plans of existing seeds.
 //!
 //! | module | contents |
 //! |---|---|
@@ -101,8 +105,8 @@ type PlanningResult<T> = Result<T, Box<Unplanned<Installed>>>;
 /// A generated plan, and what the planner found out while generating it.
 struct GeneratedPlan {
     plan: Plan<Installed>,
-    /// The evidence to add to the result of the plan's run, such as the crash points that the plan targets. If this is
-    /// an error, `plan` is incomplete.
+    /// The rows to add to the evidence (the data about what was tested) of the plan's run, such as the crash points
+    /// that the plan targets. If this is an error, `plan` is incomplete.
     evidence: PlanningResult<Vec<Row>>,
 }
 
@@ -113,13 +117,16 @@ const PLACEHOLDER_SYSTEM: &str = "node.server.command = 'sleep infinity'";
 /// fast the system is, or be unknown to an earlier release.
 const DISABLED_FOR_COMPARE: [SearchPart; 3] = [SearchPart::HotLoads, SearchPart::Checks, SearchPart::FailedCalls];
 
-/// Steps that wait for the system may outlast the system file's `time` by this multiple of it.
+/// The plan steps that wait for the system may outlast the system file's `time` by this many times that `time`.
 const OVERTIME_FACTOR: u64 = 5;
 
 /// The upper limit for the `overtime` knob, which is how long a plan's steps may outlast the system file's `time`.
 const OVERTIME_MAX: Nanos = Nanos::secs(3600);
 
-/// Returns the names of the knobs that random plans for this system are not expected to set, even in a large campaign.
+const NANOS_PER_MILLI: u64 = 1_000_000;
+
+/// Returns the names of the knobs (plan settings) that random plans for this system are not expected to set, even in a
+/// large campaign. The harness then does not report them as untested.
 pub fn knobs_left_out(system: &SystemFile) -> Vec<&'static str> {
     let is_expected = |knob: &knobs::Usage| knob.expected_for.iter().any(|kind| has_configuration(system, *kind));
     knobs::USAGES.iter().filter(|knob| !is_expected(knob)).map(|knob| knob.name).collect()
@@ -159,7 +166,8 @@ fn allows_node_delays(system: &SystemFile) -> bool {
     system.searches_with(SearchPart::Delays) && applicable_faults(system).contains(&StepKind::Hold)
 }
 
-/// Generates the plans for one system file, and keeps the results of its recording runs for later plans.
+/// Generates the random plans for one system file. It keeps the results of the recording runs, which find the targets
+/// for faults, for later plans.
 pub struct Planner {
     system: SystemFile,
     recordings: Recordings,
@@ -181,8 +189,8 @@ impl Planner {
         }
     }
 
-    /// Returns a planner that concentrates on the situations, faults, files and functions that the `--focus` words
-    /// name.
+    /// Returns a planner that concentrates on what the `--focus` words name: activities of the system, faults, files
+    /// and functions.
     pub fn with_focus(self, words: &[String]) -> Self {
         Self { focus: Some(Focus::new(&self.system, words)), ..self }
     }
@@ -193,35 +201,40 @@ impl Planner {
         Self { is_for_compare: true, ..self }
     }
 
-    /// Returns the index of the first `(scenario, seed)` candidate whose plan can be generated without a recording run.
-    /// This performs no recording run itself.
+    /// Returns the index of the first `(scenario, seed)` candidate whose plan can be generated without a recording run
+    /// (a run that finds targets for faults). This performs no recording run itself.
+    ///
+    /// Unless `--fail-fast` or `--focus` is given, `run` starts with that candidate, so that it can show a verdict
+    /// before the recording runs end.
     pub fn first_without_recording(self, candidates: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        // A plan with `[workload.operations]` needs no recording run, but it may have to wait for the `learn` command.
+        // With `[workload.operations]`, a plan may have to wait for the `learn` command even if it needs no recording
+        // run.
         if self.system.operator.operations.is_some() {
             return None;
         }
 
         let planner = Self { recordings: self.recordings.into_dry_run(), ..self };
         candidates.iter().position(|(scenario, seed)| {
+            // The plan itself is discarded. Only its requests for recording runs matter.
             planner.plan(scenario, *seed, options);
             !planner.recordings.take_was_requested()
         })
     }
 
-    /// Performs the recording runs until one ends in a violation that is not listed in `known`, and returns that run's
-    /// plan.
+    /// Performs the recording runs, which find the targets for faults, until one ends in a violation that the system
+    /// file's `known` key does not list. Returns that run's plan, so that the user can replay it.
     pub fn failed_recording(&self) -> Option<Plan<Installed>> {
         self.recordings.first_violating_plan().cloned()
     }
 
-    /// Returns the plan for a scenario and a seed. Fails if a recording run that it needs cannot be set up, or if its
-    /// operations cannot be loaded.
+    /// Returns the plan for a scenario and a seed. Fails if the setup fails in a recording run that the plan needs to
+    /// find its targets, or if its `[workload.operations]` lines cannot be loaded.
     pub fn try_plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> PlanningResult<Plan<Installed>> {
         self.plan_with_evidence(scenario, seed, options).map(|(plan, _)| plan)
     }
 
-    /// Returns the plan for a scenario and a seed, and the evidence to add to its run: the points that the plan
-    /// targets, and any failures of the recording runs that it needed. Fails in the same cases as [`Self::try_plan`].
+    /// Returns the plan for a scenario and a seed, and the rows to add to its run's evidence: the points that the plan
+    /// targets, and any failures of the recording runs that found them. Fails in the same cases as [`Self::try_plan`].
     pub fn plan_with_evidence(
         &self,
         scenario: &str,
@@ -238,8 +251,9 @@ impl Planner {
         self.generate(scenario, seed, options).plan
     }
 
-    /// Generates the plan for a scenario and a seed: thread delays for a test without servers, a plan that compares
-    /// states if the seed selects one, and otherwise a plan from one of the families, such as long rounds.
+    /// Generates the plan for a scenario and a seed. A test without servers gets only thread delays. If the system has
+    /// a `survives` invariant, some seeds get a plan that compares its output across faults. All other plans come from
+    /// one of the families, such as long rounds.
     fn generate(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> GeneratedPlan {
         let root = Seed::new(seed).split(scenario);
         if let Some(test) = self.system.standalone_test() {
@@ -265,8 +279,11 @@ impl Planner {
         }
     }
 
-    /// Generates a plan from the family whose turn it is, such as long rounds or a sweep. `position` counts the seeds
-    /// that go to the families, from 1. It equals the seed unless some seeds go to plans that compare states.
+    /// Generates a plan with the family (generation strategy) that `position` selects, such as long rounds or
+    /// rotations.
+    ///
+    /// `position` counts the seeds that go to the families, from 1. It equals the seed unless some seeds go to plans
+    /// that compare the output of a `survives` invariant.
     fn generate_family_plan(&self, request: &PlanRequest<'_>, position: u64) -> GeneratedPlan {
         let recordings = self.recordings.view();
         let turn = self.turn_at(request, position, &recordings);
@@ -337,7 +354,7 @@ impl Planner {
         plan.steps = steps;
         plan.trigger.extend(request.subject.map(trigger));
 
-        // These plans ignore the focus. If the system has no other plans, none of its words can be targeted.
+        // These plans ignore `--focus`. If the system has no other plans, report all of its words as unmatched.
         if let Some(focus) = &self.focus
             && system.has_only_operations()
         {
@@ -346,14 +363,15 @@ impl Planner {
         GeneratedPlan { plan, evidence: Ok(evidence) }
     }
 
-    /// Selects the family for the plan at `position`, and for short rounds also their targets. The system with the most
-    /// machines decides which families are available.
+    /// Selects the family (generation strategy) for the plan at `position`, and for short rounds also the faults that
+    /// they inject. The system's configuration with the most machines decides which families are available.
     fn turn_at<'a>(&'a self, request: &'a PlanRequest<'_>, position: u64, recordings: &RecordingsView<'a>) -> Turn<'a> {
         if self.is_for_compare {
             return Turn::new(Family::UnaimedRounds, position, request.subject, &request.focus, recordings);
         }
 
-        let largest = self.system.with_picked_values(|choice| choice.extreme_count_index(true));
+        let has_most_machines = true;
+        let largest = self.system.with_picked_values(|choice| choice.extreme_count_index(has_most_machines));
         let builder = PlanBuilder::new(&largest, largest.limits.time, self.recordings.view(), request.root.stream());
         let (family, number) = builder.select_family(request.subject, &request.focus, position);
         let turn = Turn::new(family, number, request.subject, &request.focus, recordings);
@@ -365,7 +383,8 @@ impl Planner {
         turn
     }
 
-    /// Returns the system that a family's plan runs, with one value picked from each list in the system file.
+    /// Returns the system that a plan runs, with one value picked from each list in the system file, such as a node's
+    /// `count`. The plan's family decides how they are picked.
     fn system_for_turn(&self, request: &PlanRequest<'_>, turn: &Turn<'_>) -> SystemFile {
         let stream = &mut request.root.split("choices").stream();
         let mut system = match (turn.family.definition().choices)(turn) {
@@ -404,8 +423,8 @@ impl Planner {
         }
     }
 
-    /// Picks a value from each list in the system file. Machine counts take their largest value if `has_most_machines`
-    /// is set, and otherwise their smallest. All other values are random.
+    /// Returns the system with one value picked from each list in its file. Machine counts take their largest value if
+    /// `has_most_machines` is set, and otherwise their smallest. All other values are random.
     fn pick_choices_with_extreme_size(&self, has_most_machines: bool, stream: &mut Stream) -> SystemFile {
         self.system.with_picked_values(|choice| match choice.kind {
             ChoiceKind::Count => choice.extreme_count_index(has_most_machines),
@@ -413,8 +432,8 @@ impl Planner {
         })
     }
 
-    /// Picks a random value from each list in the system file. Retries a few times until the system has enough machines
-    /// for the admin table with the index `admin`, and falls back to the first attempt.
+    /// Returns the system with a random value picked from each list in its file. Retries a few times until the system
+    /// has enough machines for the `[admin.NAME]` table with the index `admin`, and falls back to the first attempt.
     fn pick_choices(&self, seed: Seed, admin: Option<usize>) -> SystemFile {
         const ATTEMPTS: u64 = 16;
 
@@ -434,7 +453,7 @@ struct PlanRequest<'a> {
     seed: u64,
     /// The seed from which all of the plan's random streams are split.
     root: Seed,
-    /// The index of the admin table that the scenario is named after, if any.
+    /// The index of the `[admin.NAME]` table (an operator task) that the scenario is named after, if any.
     admin: Option<usize>,
     /// The admin table or upgrade that the scenario tests. `None` for the `faults` scenario.
     subject: Option<Situation>,
@@ -452,8 +471,8 @@ impl PlanRequest<'_> {
     }
 }
 
-/// Sets the knobs that are chosen after a plan's steps: those for admin tables and forked scripts, and the extra time
-/// that the steps need.
+/// Sets the knobs that are chosen after a plan's steps: how clients behave during admin commands, whether Python
+/// scripts are forked, and the extra time that the steps need.
 fn generate_late_knobs(plan: &mut Plan<Installed>, builder: &PlanBuilder<'_>, root: Seed, turn: &Turn<'_>) {
     let system = builder.system;
     let has_rounds = turn.family.has_long_rounds() || turn.family == Family::ShortRounds;
@@ -465,14 +484,16 @@ fn generate_late_knobs(plan: &mut Plan<Installed>, builder: &PlanBuilder<'_>, ro
     if turn.pace == Pace::Waiting {
         let overtime = Nanos(builder.fault_phase.0.saturating_mul(OVERTIME_FACTOR) + builder.extra_overtime.0);
         plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
-        // The operator retries the steps of a procedure. After a failed call, it retries single commands too.
+        // A run keeps retrying the failed steps of an admin procedure, and after a `failed-call` step also single admin
+        // commands. `patience` ends the faults if those retries never succeed.
         if system.operator.admins.iter().any(|admin| !admin.is_command || builder.allows(StepKind::FailedCall)) {
             plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
         }
     }
 }
 
-/// Selects which `[workload.KIND]` table a plan runs, if the system file has several.
+/// Sets the knob that selects which `[workload.KIND]` table a plan runs, if the system file has several. The arguments
+/// are those of [`select_workload`].
 fn set_workload(plan: &mut Plan<Installed>, position: u64, admin: Option<usize>) {
     let count = plan.setup.workload_tables.len() as u64;
     if count > 1 {
@@ -480,14 +501,15 @@ fn set_workload(plan: &mut Plan<Installed>, position: u64, admin: Option<usize>)
     }
 }
 
-/// Returns the name of the event that a run must reach to show that it exercised its scenario's admin table or upgrade.
+/// Returns the name of the event that a run must reach to count as a pass. It shows that the run exercised `subject`,
+/// the operator task or upgrade that its scenario tests.
 fn trigger(subject: Situation) -> String {
     let fact = if subject == Situation::Upgrade { "upgraded" } else { "admin-ended" };
     fact.to_owned()
 }
 
-/// Returns the workload for the plan at `position`, as a number from 1 to `count`. `admin` is the index of the
-/// scenario's admin table.
+/// Returns the `[workload.KIND]` table for a plan, as a number from 1 to `count`. `position` counts the plans from 1.
+/// `admin` is the index of the `[admin.NAME]` table that the scenario tests, if any.
 ///
 /// The workloads take turns, so that a few seeds or a few scenarios reach them all. The plan families take turns as
 /// well, so the order shifts by one after each block of plans. That way, each workload is combined with every family.

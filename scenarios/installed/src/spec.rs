@@ -2,11 +2,12 @@
 //! run.
 //!
 //! `file` loads the file, and `read` parses its text once into a [`SystemFile`], which plans, runs and commands share.
-//! Most other modules parse one table or key. `steps` and `knobs` define what a plan can contain, `obligations` lists
-//! what runs must exercise before a pass counts, and `setup` embeds the system file in a plan.
+//! Most other modules parse one TOML table or key. `steps` and `knobs` define what a plan can contain, `obligations`
+//! lists what runs must exercise before a pass counts, and `setup` embeds the system file in a plan.
 //!
 //! Parsing functions work on two types from `harness`. A `Spot` is a TOML value with its key and its position in the
-//! text, so that an error can point at it. `Fields` is a TOML table.
+//! text, so that an error can point at it. `Fields` is a TOML table. The string in a call such as
+//! `spot.text("a digest")` only goes into the error, so code that discards the error passes `""`.
 
 mod aliases;
 pub mod calls;
@@ -91,7 +92,7 @@ pub struct ParsedSystem {
     pub start_dependencies: Vec<Vec<(usize, StartCondition)>>,
     /// The `[client]` table. Its `count` is 0 if the system needs no client machine.
     pub client: Client,
-    /// The roles, admin tables and invariants.
+    /// The `[role]`, `[admin.NAME]` and `[invariant.NAME]` tables: the commands that manage and query the system.
     pub operator: Operator,
     /// All workloads, no matter which tables or keys define them. A run drives its clients only through this list.
     pub workloads: Vec<Arc<<Installed as Registry>::Workload>>,
@@ -99,14 +100,16 @@ pub struct ParsedSystem {
     pub workload_tables: Vec<workloads::WorkloadTable>,
     /// The `[test]` table, which runs the user's existing test suite.
     pub test: Option<Test>,
-    /// The name of the only Antithesis test template to run. If it is `None`, each run picks one.
+    /// The name of the only Antithesis test template (a directory of test commands) to run. If it is `None`, each run
+    /// picks one.
     pub template: Option<String>,
+    /// The time limits, size limits and kinds of faults from `[run]`.
     pub limits: Limits,
     /// Patterns for log lines that fail a run. `*` matches any text.
     pub alarms: Vec<String>,
     /// The entries of `known`, which match the failures that the user already knows about.
     pub known: Vec<harness::system::KnownEntry>,
-    /// Whether random plans inject faults. It is false with `faults = []`, and for a test without a system.
+    /// Whether random plans inject faults. It is false with `faults = []`, and for a test without servers.
     pub has_faults: bool,
     /// The search features that the `without` key turns off.
     pub disabled_search_parts: Vec<SearchPart>,
@@ -166,8 +169,8 @@ impl PartialEq for SystemFile {
 impl Eq for SystemFile {}
 
 impl ParsedSystem {
-    /// Whether the file has a `[workload.operations]` table, and no workload with clients that change data on their
-    /// own.
+    /// Whether the data changes only through the lines of `[workload.operations]`, which are steps in the plan. That is
+    /// so if the file has this table, and no workload whose clients write on their own.
     pub fn has_only_operations(&self) -> bool {
         self.operator.operations.is_some() && !self.workloads.iter().any(|workload| workload.has_clients())
     }
@@ -227,6 +230,7 @@ mod tests {
 
     use super::*;
 
+    /// A valid system file with two servers and one client.
     const TEXT: &str = "[node.db]\ncommand = \"server\"\ncount = 2\n[client]\nwrite = 'w \"$KEY\"'\nread = 'r'\n";
 
     #[test]

@@ -67,7 +67,7 @@ pub struct Client {
     pub verify: Option<String>,
     /// The number of concurrent clients.
     pub count: u64,
-    /// The number of distinct keys that the clients use.
+    /// The number of distinct data keys, such as `k0`, that the clients write and read.
     pub keys: u64,
     /// The mean time between two operations of a client.
     pub every: Nanos,
@@ -117,8 +117,7 @@ impl Description {
     ///
     /// Panics if `text` is not a valid system file.
     pub(super) fn to_system_file(&self) -> SystemFile {
-        let mut file =
-            SystemFile::read_text(&self.text, &self.folder, false).expect("the text is that of a system file");
+        let mut file = SystemFile::parse_for_plan(&self.text, &self.folder).expect("the text is that of a system file");
         let Limits { time, recovery, faults, disk } = self.limits.clone();
         file.limits = spec::Limits { time, recovery, faults, disk, ..file.limits };
         file

@@ -1,4 +1,4 @@
-//! Adapts the checkers and the `Ledger` to the released `Installed`.
+//! Adapts the checkers, and the `Ledger` that tracks the clients' data, to the released `Installed`.
 //!
 //! Events are generic over the system type, so each event is converted before the private implementation sees it.
 
@@ -14,7 +14,7 @@ use crate::{
     spec,
 };
 
-/// Expands to a slice with the [`adapted_check`] for each of the given indices into `check::ALL`.
+/// Expands to a slice with the [`adapted_check`] for each of the given indices into `check::CHECK_SPECS`.
 macro_rules! adapted_checks {
     ($($index:literal)*) => { &[$(adapted_check::<$index>()),*] };
 }
@@ -22,7 +22,7 @@ macro_rules! adapted_checks {
 /// The checkers that earlier releases had, adapted to the released `Installed`.
 pub const CHECKS: &[CheckSpec<Installed>] = adapted_checks!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18);
 
-/// Returns the checker at `check::ALL[INDEX]`, adapted to the released `Installed`.
+/// Returns the checker at `check::CHECK_SPECS[INDEX]`, adapted to the released `Installed`.
 ///
 /// The index is a const parameter because `make` is a function pointer without arguments, so it cannot capture one.
 const fn adapted_check<const INDEX: usize>() -> CheckSpec<Installed> {

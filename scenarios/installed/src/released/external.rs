@@ -32,9 +32,10 @@ use crate::{
     },
 };
 
-/// Rebuilds a `RunResult` from a released `Outcome`, which has no fields for the run's notes or for the program output
-/// that a failure quotes. The notes come from their copy in the saved state, and the quoted output from the verdict's
-/// message, after its first line.
+/// Rebuilds a `RunResult` from a released `Outcome`, which lacks two of its fields.
+///
+/// The run's notes, which the crate needs to shrink or explain a failure, come from their JSON copy in `outcome.state`.
+/// The program output that a failure quotes comes from the verdict's message, after its first line.
 fn to_run_result(outcome: &Outcome) -> RunResult {
     let notes: Option<used::RunNotes> = outcome.state.as_deref().and_then(|state| serde_json::from_str(state).ok());
     let message = outcome.verdict.detail.as_str();
@@ -152,15 +153,13 @@ impl External<Self> for Installed {
     }
 
     fn explain(&self, plan: &Plan<Self>, asked: Asked<'_>) -> Vec<String> {
-        match asked {
-            Asked::No(outcome) => {
-                explain::report_lines_without_result(&to_private_plan(plan), outcome.verdict.step, Depth::IfCheap)
-            }
-            Asked::Until(deadline) => {
-                explain::report_lines_without_result(&to_private_plan(plan), 0, Depth::Until(deadline))
-            }
-            _ => explain::report_lines_without_result(&to_private_plan(plan), 0, Depth::Full),
-        }
+        let (system_calls, depth) = match asked {
+            Asked::No(outcome) => (outcome.verdict.step, Depth::IfCheap),
+            // Only `Depth::IfCheap` looks at the number of system calls.
+            Asked::Until(deadline) => (0, Depth::Until(deadline)),
+            _ => (0, Depth::Full),
+        };
+        explain::report_lines_without_result(&to_private_plan(plan), system_calls, depth)
     }
 
     fn script(&self, plan: &Plan<Self>) -> Vec<String> {

@@ -10,7 +10,7 @@ use harness::{
     system::Setup as _,
 };
 
-use super::recordings::RecordingsView;
+use super::{NANOS_PER_MILLI, recordings::RecordingsView};
 use crate::spec::{
     Node, SystemFile,
     faults::applicable_faults,
@@ -28,10 +28,15 @@ pub const HARD_CRASHES: [StepKind; 2] = [StepKind::Kill, StepKind::PowerLoss];
 pub const NON_STANDALONE_FAULTS: [StepKind; 4] =
     [StepKind::Hold, StepKind::FailedCall, StepKind::Damage, StepKind::Sweep];
 
-/// The state of one plan while its steps are generated.
+/// Passed instead of a machine's name to let [`PlanBuilder::admin_action`] pick a random machine.
+pub const ANY_NODE: &str = "";
+
+/// The state of one random plan while its steps are generated. Its methods only add steps; nothing runs until the plan
+/// does.
 pub struct PlanBuilder<'a> {
     /// The system that the plan runs, with one value picked from each list in its file.
     pub system: &'a SystemFile,
+    /// The crash points, calls and functions that recording runs found, and that faults can target.
     pub recordings: RecordingsView<'a>,
     /// The source of all random decisions about the plan's steps.
     pub stream: Stream,
@@ -46,14 +51,16 @@ pub struct PlanBuilder<'a> {
     pub allowed_faults: Vec<StepKind>,
     /// A random subset of `allowed_faults`. Long rounds prefer these kinds when they add a further crash.
     pub preferred_faults: Vec<StepKind>,
-    /// The crash points and other targets of the plan's faults, for the coverage summary. Their step numbers refer to
-    /// the plan's only chain of steps.
+    /// The crash points and other targets of the plan's faults, for the coverage summary. Only short rounds add any.
+    /// They have a single group of steps, so the step numbers here need no offset.
     pub aims: Vec<Aim>,
     /// The steps so far, in groups with their start times. Step numbers in `after` are relative to their group.
     groups: Vec<(Nanos, Vec<Step<Action>>)>,
 }
 
 impl<'a> PlanBuilder<'a> {
+    /// Returns a builder without steps. It determines which faults the plan may inject, and picks a random subset of
+    /// them to prefer.
     pub fn new(system: &'a SystemFile, fault_phase: Nanos, recordings: RecordingsView<'a>, mut stream: Stream) -> Self {
         let allowed_faults = if system.has_faults { applicable_faults(system) } else { Vec::new() };
 
@@ -79,7 +86,8 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// Concatenates the groups of steps in the order of their start times, and renumbers the references between steps.
+    /// Returns the plan's steps. It concatenates their groups in the order of the start times, and renumbers the
+    /// references between steps.
     pub fn into_steps(mut self) -> Vec<Step<Action>> {
         self.groups.sort_by_key(|(start, _)| *start);
 
@@ -117,7 +125,8 @@ impl<'a> PlanBuilder<'a> {
             return;
         }
 
-        // A fault that needs a connection or an event may have no effect.
+        // No crash is allowed, so pick another fault. Skip those that need a connection or an event, because they may
+        // have no effect.
         let unreliable = [&NON_STANDALONE_FAULTS[..], &[StepKind::Reset, StepKind::Forget, StepKind::Upgrade]].concat();
         let mut kinds = self.allowed_faults.clone();
         kinds.retain(|kind| !unreliable.contains(kind));
@@ -130,7 +139,7 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// Crashes every machine without `keep-up` at the time `at`, and restarts it half a second later.
+    /// Adds steps that crash every machine without `keep-up` at the time `at`, and restart it half a second later.
     fn crash_all_at(&mut self, kind: StepKind, at: Nanos) {
         let mut steps = Vec::new();
         for node in self.faultable_nodes() {
@@ -140,23 +149,24 @@ impl<'a> PlanBuilder<'a> {
         self.add_group(at, steps);
     }
 
-    /// Returns an action that starts the admin table with the index `admin` on `preferred_node`. If the table cannot
-    /// work on that machine, or the name is empty, this picks a random machine on which it can.
+    /// Returns an action that starts an operator task, the `[admin.NAME]` table with the index `admin`, on
+    /// `preferred_node`. If the task cannot act on that machine, or the name is [`ANY_NODE`], this picks a random
+    /// machine on which it can.
     pub fn admin_action(&mut self, admin: usize, preferred_node: &str) -> Action {
         let candidates = self.admin_nodes(admin);
         let node = candidates.iter().find(|name| *name == preferred_node).or_else(|| self.stream.pick(&candidates));
         Action::Admin { name: self.system.operator.admins[admin].name.clone(), node: node.map(Target::new) }
     }
 
-    /// Returns the machines that a plan can choose from to run the admin table with the index `admin`. The list is
-    /// empty if the table itself names a role or a single machine.
+    /// Returns the machines on which a plan can start an operator task, the `[admin.NAME]` table with the index
+    /// `admin`. The list is empty if the table itself names a role or a single machine.
     pub fn admin_nodes(&self, admin: usize) -> Vec<String> {
         let admin = &self.system.operator.admins[admin];
-        let data_holders = self.system.data_nodes();
+        let data_nodes = self.system.data_nodes();
         let is_eligible = |(index, node): &(usize, &Node)| match &admin.node {
             Some(kind) => node.kind == *kind,
-            None if data_holders.is_empty() => !node.is_spare,
-            None => data_holders.contains(index),
+            None if data_nodes.is_empty() => !node.is_spare,
+            None => data_nodes.contains(index),
         };
         self.system.nodes.iter().enumerate().filter(is_eligible).map(|(_, node)| node.name.clone()).collect()
     }
@@ -212,8 +222,8 @@ impl<'a> PlanBuilder<'a> {
         kinds.iter().copied().filter(|kind| self.allows(*kind)).collect()
     }
 
-    /// Returns the indices of the admin tables that the plan may run. This excludes tables that are only parts of other
-    /// procedures, and tables that need more machines than the system has.
+    /// Returns the indices of the operator tasks (`[admin.NAME]` tables) that the plan may start. This excludes tasks
+    /// that only other tasks use, and those that need more machines than the system has.
     pub fn runnable_admins(&self) -> Vec<usize> {
         let admins = &self.system.operator.admins;
         let machines = self.system.members().count() as u64;
@@ -222,12 +232,14 @@ impl<'a> PlanBuilder<'a> {
             .collect()
     }
 
-    /// Returns the indices of the admin tables that the plan may run and that are single commands, not procedures.
+    /// Returns the indices of the operator tasks (`[admin.NAME]` tables) that the plan may start and that consist of a
+    /// single command, not of several steps.
     pub fn runnable_commands(&self) -> Vec<usize> {
         self.runnable_admins().into_iter().filter(|admin| self.is_command(*admin)).collect()
     }
 
-    /// Whether the admin table with this index is a single command, as opposed to a procedure with several steps.
+    /// Whether the `[admin.NAME]` table with this index is a single command, as opposed to a procedure with several
+    /// steps.
     pub fn is_command(&self, admin: usize) -> bool {
         self.system.operator.admins[admin].is_command
     }
@@ -272,7 +284,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// Picks a time between zero and `limit` uniformly, in whole milliseconds.
     pub fn random_time_below(&mut self, limit: Nanos) -> Nanos {
-        Nanos::millis(self.stream.below((limit.0 / 1_000_000).max(1)))
+        Nanos::millis(self.stream.below((limit.0 / NANOS_PER_MILLI).max(1)))
     }
 
     /// Picks the length of an outage that few systems notice: 100 to 400 ms.
@@ -283,6 +295,6 @@ impl<'a> PlanBuilder<'a> {
     /// Picks the length of an outage that is long enough for a failover: 25 to 70 % of the fault phase.
     pub fn long_outage(&mut self) -> Nanos {
         let percent = self.stream.range(25..=70);
-        Nanos::millis((self.fault_phase.0 / 1_000_000 * percent / 100).max(1))
+        Nanos::millis((self.fault_phase.0 / NANOS_PER_MILLI * percent / 100).max(1))
     }
 }

@@ -72,7 +72,7 @@ impl<'b, 'a> Chain<'b, 'a> {
         self.tail = self.branch(When::On(on.after(step)), Action::Await {});
     }
 
-    /// Whether the chain contains no fault and no admin step so far.
+    /// Whether the chain so far contains neither a fault nor a step that starts an operator task.
     pub fn is_passive(&self) -> bool {
         self.steps.iter().all(|step| step.action.step_kind().is_passive())
     }
@@ -94,16 +94,18 @@ impl<'b, 'a> Chain<'b, 'a> {
         self.work(writes);
     }
 
-    /// Appends a `check` step, but only if such a step passed in the recording run. In some systems, an invariant holds
-    /// only after the clients have finished.
+    /// Appends a `check` step, which pauses the clients and verifies the data. Does nothing unless such a step passed
+    /// without faults in the recording run, because in some systems an invariant holds only after the clients have
+    /// finished.
     pub fn check(&mut self) {
         if self.builder.recordings.can_check() {
             self.then(Action::Check { lasting: None });
         }
     }
 
-    /// Crashes all `nodes` at the same time, and returns the number of the last step. `kind` is a kill, a power loss or
-    /// a clean stop. If none of the `nodes` may be crashed, this crashes the first machine that may.
+    /// Appends steps that crash all `nodes` at the same time, and returns the number of the last one. `kind` is a kill,
+    /// a power loss or a clean stop. If none of the `nodes` may be crashed, the first machine that may takes their
+    /// place.
     pub fn crash(&mut self, kind: StepKind, nodes: &[String]) -> u64 {
         // Machines with `keep-up` must not crash, and a spare machine may not have started.
         let mut targets = self.builder.faultable_nodes();
@@ -128,7 +130,7 @@ impl<'b, 'a> Chain<'b, 'a> {
         self.tail
     }
 
-    /// Crashes `nodes` at the same time with a kill or a power loss, and returns the number of the last step.
+    /// Appends steps that kill `nodes` or cut their power, all at the same time. Returns the number of the last step.
     ///
     /// A clean stop repairs too much, so it is used only if the system file allows neither. If the file allows no
     /// crashes at all, this appends a `mark` step instead.
@@ -143,21 +145,22 @@ impl<'b, 'a> Chain<'b, 'a> {
         }
     }
 
-    /// Starts the admin table with the index `admin`, on `preferred_node` if possible, and waits until it finishes.
-    pub fn run_admin(&mut self, admin: usize, preferred_node: &str) {
+    /// Appends steps that start an operator task and wait until it finishes. The task is the `[admin.NAME]` table with
+    /// the index `admin`, and acts on `preferred_node` if possible.
+    pub fn add_admin(&mut self, admin: usize, preferred_node: &str) {
         let action = self.builder.admin_action(admin, preferred_node);
         self.then(action);
         self.work(0);
     }
 
-    /// Runs up to `count_max` different admin commands, one after another in random order. `except` is the index of an
-    /// admin table to leave out.
-    pub fn run_commands(&mut self, preferred_node: &str, except: Option<usize>, count_max: usize) {
+    /// Appends steps that run up to `count_max` different admin commands, one after another in random order. `except`
+    /// is the index of an `[admin.NAME]` table to leave out.
+    pub fn add_commands(&mut self, preferred_node: &str, except: Option<usize>, count_max: usize) {
         let mut commands = self.builder.runnable_commands();
         commands.retain(|admin| Some(*admin) != except);
         self.builder.stream.shuffle(&mut commands);
         for admin in commands.into_iter().take(count_max) {
-            self.run_admin(admin, preferred_node);
+            self.add_admin(admin, preferred_node);
         }
     }
 
@@ -178,7 +181,7 @@ impl<'b, 'a> Chain<'b, 'a> {
         self.finish();
     }
 
-    /// Appends an `idle` step, during which no client runs, and extends the plan's overtime to make room for it.
+    /// Appends an `idle` step, during which no client runs, and lets the plan's steps outlast `time` by that much more.
     pub fn idle_in_overtime(&mut self, lasting: Nanos) {
         self.builder.add_overtime(lasting);
         self.then(Action::Idle { lasting });
@@ -202,8 +205,8 @@ impl PlanBuilder<'_> {
         Target::new(self.pick(&names))
     }
 
-    /// Picks a fault that makes `node` unavailable to its peers: usually an isolation, and otherwise a kill, a power
-    /// loss or a pause. Returns `None` if the system file allows none of them.
+    /// Returns a random fault that makes `node` unavailable to its peers: usually an isolation, and otherwise a kill, a
+    /// power loss or a pause. Returns `None` if the system file allows none of them.
     pub fn pick_outage(&mut self, node: Target, lasting: Nanos) -> Option<Action> {
         let weighted =
             [[StepKind::Isolate; 9].as_slice(), &[StepKind::Kill, StepKind::PowerLoss, StepKind::Pause]].concat();

@@ -28,7 +28,7 @@ pub fn row<const COLUMNS: usize>(sizes: [usize; COLUMNS], seed: Seed, number: u6
         let symbols = permutation(prime, pass_seed.split("column").split(j));
         let symbol = symbols[((a + b * j + c * j * j) % prime) as usize];
 
-        // The same number of symbols maps to each option. The symbols that are left over pick a random option.
+        // The same number of symbols maps to each option. Each symbol that is left over picks a random option.
         let mapped_symbols = prime / size * size;
         let option = if symbol < mapped_symbols { symbol % size } else { spare_stream.below(size) };
         option as usize

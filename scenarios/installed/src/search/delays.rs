@@ -10,8 +10,8 @@ use crate::spec::{Installed, knobs, test::Test};
 /// How one seed of `reenact test` delays threads. Durations are given as divisors of the `--delay` option.
 #[derive(Clone, Copy)]
 struct DelayProfile {
-    /// `--delay` divided by this is the longest delay after a system call. It is also the longest sleep or timeout of
-    /// another thread that a stalled thread outlasts. `None` disables both.
+    /// `--delay` divided by this is the longest delay after a system call. A stalled thread may also stay stalled until
+    /// another thread's sleep or timeout of up to that length expires. `None` disables both.
     delay_divisor: Option<u64>,
     /// The probability that a thread is delayed after a system call, in percent.
     delay_percent: u64,
@@ -19,21 +19,22 @@ struct DelayProfile {
     stall_divisor: u64,
 }
 
-/// In most seeds of a test, a thread stalls for at most `--delay` divided by this. With the default `--delay`, these
-/// stalls are so short that a failure counts as a race.
+/// In most seeds of a test, a thread is suspended before an instruction for at most `--delay` divided by this. With the
+/// default `--delay`, these stalls are so short that a failure counts as a race.
 const SHORT_STALL_DIVISOR: u64 = 300;
 
 /// The profile that looks for plain races: threads stall briefly before instructions, and are not otherwise delayed.
 const SHORT_STALLS_ONLY: DelayProfile =
     DelayProfile { delay_divisor: None, delay_percent: 0, stall_divisor: SHORT_STALL_DIVISOR };
 
-/// Returns a profile in which a stalled thread may outlast another thread's sleep or timeout of up to `--delay`. It has
-/// no delays after system calls.
+/// Returns a profile in which a thread may stay stalled until another thread's sleep or timeout of up to `--delay`
+/// expires. Other stalls last up to `--delay` divided by `stall_divisor`. There are no delays after system calls.
 const fn outlasting_waits(stall_divisor: u64) -> DelayProfile {
     DelayProfile { delay_divisor: Some(1), delay_percent: 0, stall_divisor }
 }
 
-/// Returns a profile that imitates a busy host: threads are delayed after system calls, and also stall briefly.
+/// Returns a profile that imitates a busy host: threads are delayed after system calls, and also stall briefly. The
+/// arguments become the [`DelayProfile`] fields of the same names.
 const fn busy_host(delay_divisor: u64, delay_percent: u64) -> DelayProfile {
     DelayProfile { delay_divisor: Some(delay_divisor), delay_percent, stall_divisor: SHORT_STALL_DIVISOR }
 }
@@ -80,8 +81,9 @@ pub fn generate_node_delays(plan: &mut Plan<Installed>, stream: &mut Stream) {
     }
 }
 
-/// Sets the knobs that stall server threads before instructions, if the plan already has delays, or clients that use
-/// the same keys concurrently. Without those, a stall hardly ever overlaps with another request.
+/// Sets the knobs that stall (briefly suspend) server threads before instructions. Does nothing unless the plan already
+/// delays threads, or has clients that use the same data keys concurrently. A stall would otherwise hardly ever overlap
+/// with another request.
 ///
 /// If the plan relies on the timing of a recording run (`follows_recording`), it uses the shortest stalls and keeps the
 /// number of threads.

@@ -16,11 +16,11 @@ use super::{
 };
 use crate::spec::{Installed, settings::SearchPart, steps::StepKind};
 
-/// A strategy for generating the steps of a plan. Seeds take turns among the families.
+/// A strategy for generating the steps of a plan. Consecutive seeds take turns among these families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
-    /// A few rounds that each combine a cluster condition, an activity and a fault. The faults can target events that a
-    /// recording run found.
+    /// A few rounds that each combine a cluster condition (such as a partition), an activity (such as a compaction) and
+    /// a fault. The faults can target events that a recording run observed.
     LongRounds,
     /// Long rounds that need no recording run. Their faults wait for a time or for a generic event, such as any write.
     UnaimedRounds,
@@ -36,11 +36,12 @@ pub enum Family {
     FullLogs,
 }
 
-/// One row of [`FAMILIES`]: when a plan family is used, and how it generates a plan.
+/// One row of [`FAMILIES`]: when a plan family (a strategy for generating plans) is used, and how it generates a plan.
 pub struct FamilyDefinition {
     pub family: Family,
+    /// The family's share of the seeds.
     pub slots: Slots,
-    /// Whether the family can generate plans for this system. The second argument is the admin table or upgrade that
+    /// Whether the family can generate plans for this system. The second argument is the operator task or upgrade that
     /// the scenario tests, if any.
     pub is_available: fn(&PlanBuilder<'_>, Option<Situation>) -> bool,
     /// Decides how a plan picks values from the lists in the system file, such as the number of machines.
@@ -71,7 +72,8 @@ pub struct Slots {
     pub open: &'static [usize],
 }
 
-/// A share of no seeds at all. The rows of [`FAMILIES`] use this for the cycles that they do not mention.
+/// A plan family's slots if it gets no seeds at all. The rows of [`FAMILIES`] use this for the cycles that they do not
+/// mention.
 const NO_SLOTS: Slots = Slots {
     with_focus: &[],
     with_subject: &[],
@@ -82,14 +84,17 @@ const NO_SLOTS: Slots = Slots {
     open: &[],
 };
 
-/// The plan family that a seed selected, and everything that the family needs to know to generate that seed's plan.
+/// The plan family (generation strategy) that a seed selected, and everything that the family needs to generate that
+/// seed's plan.
 pub struct Turn<'a> {
     pub family: Family,
     /// The plan's number within its family. It selects which combinations or crash points the plan tries.
     pub number: u64,
     /// The admin table or upgrade that the scenario tests. `None` for the `faults` scenario.
     pub subject: Option<Situation>,
+    /// The `--focus` words, or else an implicit focus on `subject`.
     pub focus: &'a Focus,
+    /// Whether the plan's steps wait for the system, or use fixed delays.
     pub pace: Pace,
     /// The faults that the plan injects, if its family is [`Family::ShortRounds`].
     pub batch: Option<Batch<'a>>,
@@ -108,7 +113,7 @@ pub enum ChoicePolicy<'a> {
     AsRecorded { variant: &'a Variant, may_vary: bool },
 }
 
-/// The definitions of all plan families.
+/// The strategies for generating random plans, each with its share of the seeds, its requirements and its generator.
 pub const FAMILIES: [FamilyDefinition; 7] = [
     FamilyDefinition {
         family: Family::LongRounds,
@@ -181,8 +186,11 @@ pub const FAMILIES: [FamilyDefinition; 7] = [
         family: Family::FullLogs,
         slots: Slots { open: &[23], ..NO_SLOTS },
         is_available: |builder, subject| {
-            let has_keys = builder.system.client.has_program();
-            subject.is_none() && builder.allows_crashes() && has_keys && is_enabled(builder, SearchPart::HotLoads)
+            let has_key_operations = builder.system.client.has_program();
+            subject.is_none()
+                && builder.allows_crashes()
+                && has_key_operations
+                && is_enabled(builder, SearchPart::HotLoads)
         },
         choices: |_| ChoicePolicy::FewestMachines,
         add_steps: |builder, plan, _| builder.add_full_log_steps(plan),
@@ -195,29 +203,32 @@ impl Family {
         FAMILIES.iter().find(|definition| definition.family == self).expect("each family has a row")
     }
 
-    /// Whether this family's plans consist of long rounds, with or without a recording run.
+    /// Whether this family's plans consist of long rounds, each of which combines a cluster condition, an activity and
+    /// a fault.
     pub fn has_long_rounds(self) -> bool {
         matches!(self, Self::LongRounds | Self::UnaimedRounds)
     }
 }
 
-/// Adds the steps of a plan with long rounds. All plans of a scenario share one seed for the order of their round
-/// options, so that together they cover all combinations.
+/// Adds the steps of a plan with long rounds, each of which combines a cluster condition, an activity and a fault. All
+/// plans of a scenario share one seed for the order of these combinations, so that together they cover them all.
 fn add_long_round_steps(builder: &mut PlanBuilder<'_>, plan: &mut Plan<Installed>, turn: &Turn<'_>) {
     builder.add_long_rounds(turn, Seed::new(0).split(&*plan.scenario));
 }
 
-/// Returns the faults that were selected for a plan with short rounds. Panics for a turn of any other family.
+/// Returns the faults that were selected for a plan with short rounds, which injects one fault per round at a recorded
+/// point. Panics if `turn` belongs to any other family.
 fn expect_batch<'t, 'a>(turn: &'t Turn<'a>) -> &'t Batch<'a> {
     turn.batch.as_ref().expect("without aims, the long rounds get the turn")
 }
 
-/// Whether the system file allows faults at all, and does not list `part` in `without`.
+/// Whether the system file allows faults at all, and its `without` key does not turn off the search feature `part`.
 fn is_enabled(builder: &PlanBuilder<'_>, part: SearchPart) -> bool {
     builder.system.has_faults && builder.system.searches_with(part)
 }
 
-/// Whether recording runs are enabled, and can include the admin table or upgrade that the scenario tests.
+/// Whether plans may use recording runs to find targets for their faults. If the scenario tests an operator task or the
+/// upgrade (`subject`), those runs must also be able to include it.
 fn can_record(builder: &PlanBuilder<'_>, subject: Option<Situation>) -> bool {
     !builder.recordings.variants().is_empty() && subject.is_none_or(|subject| builder.situations().contains(&subject))
 }

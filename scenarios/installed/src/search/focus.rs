@@ -26,7 +26,8 @@ const FAULT_SYNONYMS: [(&str, &[StepKind]); 7] = [
     ("partition", &[StepKind::Partition, StepKind::Isolate]),
 ];
 
-/// The situations, faults, files and functions on which the search concentrates. Without words, it searches everything.
+/// The words that say where the search should concentrate: on activities of the system, faults, files or functions.
+/// Without words, it searches everything.
 #[derive(Clone, Default)]
 pub struct Focus {
     pub words: Vec<Word>,
@@ -80,7 +81,7 @@ impl Focus {
         Self { words, is_from_user: false }
     }
 
-    /// Returns the set of focus words whose meaning satisfies `predicate`.
+    /// Returns the set of `--focus` words whose meaning satisfies `predicate`, as a bit mask.
     fn words_where(&self, predicate: impl Fn(&Meaning) -> bool) -> WordSet {
         let mut set = 0;
         for (bit, word) in (0..WordSet::BITS).cycle().zip(&self.words) {
@@ -91,8 +92,8 @@ impl Focus {
         set
     }
 
-    /// Returns the focus words that name `situation`. For an admin table that no word names exactly, this returns the
-    /// words that match part of its name.
+    /// Returns the `--focus` words that name `situation`, an activity of the system such as startup. For an
+    /// `[admin.NAME]` table that no word names exactly, this returns the words that match part of its name.
     pub fn words_for_situation(&self, system: &SystemFile, situation: Situation) -> WordSet {
         let exact = self.words_where(|meaning| matches!(meaning, Meaning::Situation(named) if *named == situation));
         match situation {
@@ -122,7 +123,7 @@ impl Focus {
         self.words_where(|meaning| matches!(meaning, Meaning::Names(_))) != 0
     }
 
-    /// Whether any focus word refers to `situation`.
+    /// Whether any `--focus` word refers to `situation`, an activity of the system such as startup or an admin command.
     pub fn names_situation(&self, system: &SystemFile, situation: Situation) -> bool {
         self.words_for_situation(system, situation) != 0
     }
@@ -132,7 +133,7 @@ impl Focus {
         self.words_for_fault(kind) != 0
     }
 
-    /// Returns the `candidates` that a focus word refers to.
+    /// Returns the activities of the system among `candidates` that a `--focus` word refers to.
     pub fn named_situations(&self, system: &SystemFile, candidates: &[Situation]) -> Vec<Situation> {
         candidates.iter().copied().filter(|situation| self.names_situation(system, *situation)).collect()
     }
@@ -143,8 +144,9 @@ impl Focus {
     }
 }
 
-/// Decides what a lower-case `--focus` word refers to. It tries admin tables and the other situations first, and then
-/// kinds of faults. Any other word is taken to be part of a name.
+/// Decides what a lower-case `--focus` word refers to. It tries the `[admin.NAME]` tables and the built-in activities,
+/// such as `start`, and then the kinds of faults. Any other word is taken to be part of the name of a file, function or
+/// table.
 fn interpret(system: &SystemFile, word: &str) -> Meaning {
     let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_in_random_plans);
     let mut situations = admins.map(|(index, _)| Situation::Admin(index)).chain(Situation::BUILT_IN);

@@ -10,6 +10,7 @@ const FILL_WRITES_MAX: u64 = 1500;
 
 /// Sets the knobs for a hot load, in which all clients start their bursts at the same time, mostly on the same key.
 pub fn generate_hot_load_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) {
+    // `pace` multiplies the rate of the bursts, and `crowd` the number of client processes.
     let (pace, crowd) = *stream.pick(&[(1, 1), (1, 2), (2, 1), (2, 2), (3, 3)]).expect("the list is not empty");
     plan.knobs.set(knobs::PACE, pace);
     plan.knobs.set(knobs::CROWD, crowd);
@@ -17,7 +18,8 @@ pub fn generate_hot_load_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) 
 }
 
 /// Sets the client knobs for a plan that repeatedly takes out the leader, so that many requests are pending at a leader
-/// that lost its peers. Only half of these plans use hot keys, because those reveal stale reads but hide lost writes.
+/// that lost its peers. Only half of these plans concentrate on a few hot keys, which reveals stale reads but hides
+/// lost writes.
 pub fn generate_rotation_load_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) {
     plan.knobs.set(knobs::PACE, 1);
     plan.knobs.set(knobs::CROWD, stream.range(2..=3));

@@ -18,7 +18,7 @@ use harness::{
 };
 
 use super::{
-    builder::PlanBuilder,
+    builder::{ANY_NODE, PlanBuilder},
     chain::Chain,
     families::Turn,
     focus::Focus,
@@ -28,7 +28,7 @@ use super::{
 };
 use crate::spec::steps::{Action, StepKind, Target};
 
-/// The number of long rounds in one plan.
+/// The number of long rounds in one plan. Each combines a cluster condition, an activity and a fault.
 const ROUNDS_PER_PLAN: u64 = 4;
 
 /// The fault phase is divided into this many time units, in which long rounds measure their delays and durations. One
@@ -38,7 +38,8 @@ const UNITS_PER_FAULT_PHASE: u64 = 20;
 /// Only one in this many plans with long rounds may idle for minutes, because that costs as much as all of its rounds.
 const IDLING_PLAN_INTERVAL: u64 = 3;
 
-/// The maximum number of admin tables that one long round starts, either in sequence or at the same time.
+/// The maximum number of operator tasks (`[admin.NAME]` tables) that one long round starts, either in sequence or at
+/// the same time.
 const ADMINS_PER_ROUND_MAX: u64 = 6;
 
 /// How long the system may idle at the end of a long round. Many timers expire after a minute or two.
@@ -57,7 +58,8 @@ pub enum Pace {
     Unaimed,
 }
 
-/// Generates the long rounds of one plan, and remembers what earlier rounds did to the system.
+/// Generates the long rounds of one plan, each of which combines a cluster condition, an activity and a fault. It
+/// remembers what earlier rounds did to the system.
 struct LongRounds<'b, 'a> {
     chain: Chain<'b, 'a>,
     pace: Pace,
@@ -82,8 +84,8 @@ struct Round {
 }
 
 impl PlanBuilder<'_> {
-    /// Adds the steps of a plan with long rounds. `options_seed` determines the order in which rounds combine their
-    /// options, and must be the same for all plans of a scenario.
+    /// Adds the steps of a plan with long rounds, each of which combines a cluster condition, an activity and a fault.
+    /// `options_seed` determines the order of these combinations, and must be the same for all plans of a scenario.
     pub fn add_long_rounds(&mut self, turn: &Turn<'_>, options_seed: Seed) {
         let &Turn { subject, focus, pace, number, .. } = turn;
         let option_lists = OptionLists::new(self);
@@ -105,7 +107,8 @@ impl PlanBuilder<'_> {
             if let Some(subject) = subject
                 && index.is_multiple_of(2)
             {
-                rounds.include_subject(subject, index == 0, &mut options);
+                let is_first_round = index == 0;
+                rounds.include_subject(subject, is_first_round, &mut options);
             }
             if focus.is_from_user {
                 rounds.apply_focus(focus, &mut options);
@@ -135,8 +138,8 @@ impl PlanBuilder<'_> {
 }
 
 impl LongRounds<'_, '_> {
-    /// Makes the next round exercise the scenario's subject. For an admin table, this replaces the round's activity.
-    /// For the upgrade, it adds steps that change releases before the round.
+    /// Makes the next round exercise `subject`, the operator task or upgrade that the scenario tests. A task replaces
+    /// the round's activity. For the upgrade, this adds steps that change releases before the round.
     fn include_subject(&mut self, subject: Situation, is_first_round: bool, options: &mut RoundOptions) {
         match subject {
             Situation::Admin(admin) if self.chain.builder.runnable_admins().contains(&admin) => {
@@ -161,8 +164,8 @@ impl LongRounds<'_, '_> {
         }
     }
 
-    /// Overrides a round's options with the `--focus` words. A named situation replaces the activity, and a named fault
-    /// replaces either the fault or the condition.
+    /// Overrides a round's options with the `--focus` words. A word such as `start`, or the name of an admin command,
+    /// replaces the activity. A named fault replaces either the round's fault or its cluster condition.
     fn apply_focus(&mut self, focus: &Focus, options: &mut RoundOptions) {
         let builder = &mut *self.chain.builder;
 
@@ -188,7 +191,8 @@ impl LongRounds<'_, '_> {
         }
     }
 
-    /// Adds the steps of one long round: its condition, its activity with the fault, and its aftermath.
+    /// Adds the steps of one long round. They put the cluster into a condition such as a partition, start an activity,
+    /// inject a fault during it, and end the round, for example with a check.
     fn add_round(&mut self, mut options: RoundOptions) {
         if matches!(options.activity, Activity::Admin(admin) if self.started_procedures.contains(&admin)) {
             options.activity = Activity::Work;
@@ -221,7 +225,8 @@ impl LongRounds<'_, '_> {
         self.add_aftermath(&round, fault_step);
     }
 
-    /// Picks the machine that a long round concentrates on, and the machine or role that its condition affects.
+    /// Picks the machine that a long round concentrates on, and the machine or role that its condition, such as an
+    /// isolation, affects. Returns them together with `options`.
     fn pick_machines(&mut self, options: RoundOptions) -> Round {
         let builder = &mut *self.chain.builder;
         let main_node = match &options.condition_target {
@@ -237,8 +242,8 @@ impl LongRounds<'_, '_> {
 
     /// Adds the steps that start the round's activity, such as an admin command, after the step numbered `start`.
     fn add_activity(&mut self, round: &Round, start: u64) {
-        // If a thread is suspended, admin tables work on its machine. Otherwise they pick any.
-        let admin_node = if round.options.onset == Onset::Anytime { "" } else { round.main_node.as_str() };
+        // If a thread is suspended, operator tasks act on its machine.
+        let admin_node = if round.options.onset == Onset::Anytime { ANY_NODE } else { round.main_node.as_str() };
         match round.options.activity {
             Activity::Idle if self.pace == Pace::Waiting => {
                 let lasting = self.time_between(self.unit, self.units(4));
@@ -262,8 +267,9 @@ impl LongRounds<'_, '_> {
         }
     }
 
-    /// Returns the action that starts the admin table with the index `admin`. For a procedure that this plan already
-    /// started, it returns a `mark`, which does nothing.
+    /// Returns the action that starts the `[admin.NAME]` table with the index `admin`. A procedure (a table with
+    /// several steps) may run only once per plan, so if the plan already started it, this returns a `mark`, which does
+    /// nothing.
     fn admin_action_unless_repeated(&mut self, admin: usize, preferred_node: &str) -> Action {
         if !self.chain.builder.is_command(admin) {
             let is_first_start = self.started_procedures.insert(admin);
@@ -274,8 +280,9 @@ impl LongRounds<'_, '_> {
         self.chain.builder.admin_action(admin, preferred_node)
     }
 
-    /// Starts several random admin tables after the step numbered `start`. With `is_concurrent`, they are single
-    /// commands that all start at once. Otherwise they include procedures, and start one after another with short gaps.
+    /// Adds steps that start several random operator tasks after the step numbered `start`. With `is_concurrent`, they
+    /// are single commands that all start at once. Otherwise they include procedures, and start one after another with
+    /// short gaps.
     fn add_several_admins(&mut self, is_concurrent: bool, preferred_node: &str, start: u64) {
         let count = self.chain.builder.stream.range(2..=ADMINS_PER_ROUND_MAX);
         let mut previous = start;
@@ -297,8 +304,8 @@ impl LongRounds<'_, '_> {
         }
     }
 
-    /// Makes a machine return to the cluster after the step numbered `start`, by healing the round's condition. If that
-    /// is not a lasting fault, the round's main machine crashes and restarts instead.
+    /// Adds a step that makes a machine return to the cluster after the step numbered `start`. It heals the fault with
+    /// which the round began. If the round began with none, the round's main machine crashes and restarts instead.
     fn add_return(&mut self, round: &Round, start: u64) {
         let action = if round.options.condition.is_lasting_fault() {
             Action::Heal { node: None }
@@ -309,8 +316,8 @@ impl LongRounds<'_, '_> {
         self.keep_round_open(step, self.unit_divided_by(2));
     }
 
-    /// Waits for the round's activity and fault to finish, and adds the steps that end the round, such as healing all
-    /// faults and checking the data. `fault_step` is the number of the step that injects the round's fault.
+    /// Adds the steps that end a long round: they wait for its activity and fault to finish, and then, for example,
+    /// heal all faults and check the data. `fault_step` is the number of the step that injects the round's fault.
     fn add_aftermath(&mut self, round: &Round, fault_step: u64) {
         let aftermath = round.options.aftermath;
         if aftermath == Aftermath::SecondCrash {
@@ -347,8 +354,8 @@ impl LongRounds<'_, '_> {
         self.chain.branch(When::After { step, wait: duration }, Action::Mark {});
     }
 
-    /// Waits until all pending steps and admin commands are done. A plan with fixed delays instead waits for about as
-    /// long as that takes.
+    /// Makes the plan wait until all pending steps and admin commands are done. A plan with fixed delays instead waits
+    /// for about as long as that takes.
     fn wait_for_pending_steps(&mut self) {
         if self.pace == Pace::Waiting {
             self.chain.work(0);
@@ -357,7 +364,8 @@ impl LongRounds<'_, '_> {
         }
     }
 
-    /// Lets the clients work undisturbed: for eight writes, or for up to one time unit in a plan with fixed delays.
+    /// Makes the plan leave the clients undisturbed for a while: for eight writes, or for up to one time unit in a plan
+    /// with fixed delays.
     fn let_clients_work(&mut self) {
         if self.pace == Pace::Waiting {
             self.chain.work(8);

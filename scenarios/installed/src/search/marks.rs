@@ -9,8 +9,8 @@ use crate::spec::steps::{Action, StepKind};
 
 /// Removes the `mark` steps that are not needed for the timing of other steps.
 ///
-/// Returns the remaining steps, and the new number of each original step. A removed step maps to the remaining step
-/// that it followed, or to 0 if it was timed from the start of the run.
+/// Returns the remaining steps, and for each original step its new number, counting from 1. A removed step maps to the
+/// remaining step that it followed, or to 0 if it was timed from the start of the run.
 pub fn remove_redundant(steps: Vec<Step<Action>>) -> (Vec<Step<Action>>, Vec<usize>) {
     let followers = find_followers(&steps);
 
@@ -32,8 +32,8 @@ pub fn remove_redundant(steps: Vec<Step<Action>>) -> (Vec<Step<Action>>, Vec<usi
             }
         };
 
-        // A mark's delay can move to its followers, unless one of them waits for an event: a step cannot wait for both.
-        // A delayed mark without followers also stays, because `work` steps wait for it.
+        // A mark's delay can move to its followers, unless one of them waits for an event: a step cannot wait for both
+        // a delay and an event. A delayed mark without followers also stays, because `work` steps wait for it.
         let can_move_delay = followers.wait_for_time && !followers.wait_for_event;
         if action.step_kind() == StepKind::Mark && (time.wait == Nanos::ZERO || can_move_delay) {
             times.push(time);

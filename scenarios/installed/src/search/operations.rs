@@ -62,7 +62,8 @@ pub struct OperationLoader {
 }
 
 impl OperationLoader {
-    /// Returns the operations for one plan, and evidence rows that say which of the table's `files` it uses.
+    /// Returns the operations (lines of text) for one plan, and the rows for its run's evidence that say which of the
+    /// table's `files` it uses.
     ///
     /// `system_file` is the file as the user wrote it, and `plan_system` has the values that the plan picked from its
     /// lists. `root` seeds the `generate` command, and `plan_number` cycles through the files.
@@ -86,7 +87,8 @@ impl OperationLoader {
                 let files = table.files(directory).map_err(no_match)?;
                 let selected = &files[(plan_number % files.len() as u64) as usize];
 
-                // Some run must use each file. For a single file, the workload's own obligation already ensures that.
+                // A pass counts only if each file was used in some run. For a single file, it is enough that the
+                // workload ran at all, which is checked elsewhere.
                 if files.len() > 1 {
                     evidence.extend(files.iter().map(|file| file_usage_row(file, file == selected)));
                 }

@@ -13,6 +13,7 @@ use harness::{
 use machine::kernel::failable::Failable;
 
 use super::{
+    NANOS_PER_MILLI,
     chain::Chain,
     recording::{EventPattern, RecordedEvent, Recording},
     situation::Situation,
@@ -27,7 +28,8 @@ pub const RECORDING_SYNC_TIME: Nanos = Nanos::millis(2);
 /// merged into one point for the whole directory.
 const MERGED_FILES_MIN: usize = 6;
 
-/// The range of steps in a recording run's plan during which the system is in one situation, such as starting up.
+/// The steps of a recording run during which the system does one thing, such as starting up. The events between them
+/// are the targets for faults in that situation.
 pub struct Span {
     pub situation: Situation,
     /// The machine on which the situation takes place, such as the one that an admin command works on.
@@ -82,8 +84,9 @@ pub struct FaultPoint {
 }
 
 impl Chain<'_, '_> {
-    /// Returns the timing for a step that waits for the `nth` occurrence of `point` after the step numbered `start`, on
-    /// `node` or on any machine. If the point follows a rename, this also adds a `mark` step that waits for the rename.
+    /// Returns the timing for a step that waits for the `nth` occurrence of `point`, a recorded file operation or
+    /// system call, after the step numbered `start`. It waits on `node`, or on any machine for `None`. If the point
+    /// follows a rename, this also adds a `mark` step that waits for the rename.
     pub fn when_point_occurs(&mut self, point: &FaultPoint, start: u64, node: Option<&str>, nth: u64) -> When {
         let when_event_occurs = |event: &EventPattern, after, nth| {
             When::On(On { nth, node: node.map(Node::new), ..event.to_on(point.timeout).after(after) })
@@ -97,13 +100,14 @@ impl Chain<'_, '_> {
 }
 
 impl FaultPoint {
-    /// Whether the point occurred on every machine of its kind, and there are at least three of them.
+    /// Whether this file operation or call occurred on every machine of its `[node.NAME]` table, and there are at least
+    /// three of them.
     pub fn is_on_all_peers(&self) -> bool {
         self.peers.len() > 2 && self.nodes.len() == self.peers.len()
     }
 
-    /// Records that this point also occurred `count` times on the machine named `node`, and raises its timeout to at
-    /// least `timeout`.
+    /// Records that this file operation or call also occurred on the machine named `node`, and raises its timeout to at
+    /// least `timeout`. The number of occurrences, `count`, is kept only if `node` is the main machine.
     fn merge(&mut self, node: &String, count: u64, timeout: Nanos) {
         self.timeout = self.timeout.max(timeout);
         if self.nodes.contains(node) {
@@ -119,8 +123,9 @@ impl FaultPoint {
 }
 
 impl SituationRecord {
-    /// Returns this situation's relative share of the crashes, from 1 to 3. It is higher if the situation has crash
-    /// points that normal client work lacks, and highest if one of those replaces a file.
+    /// Returns the relative share of the crashes that plans inject during this activity of the system, from 1 to 3. It
+    /// is higher if the activity has crash points that normal client work lacks, and highest if one of those replaces a
+    /// file.
     pub fn crash_weight(&self) -> usize {
         let specific_points = || self.crash_points.iter().filter(|point| !point.is_also_in_work);
         let has_specific_point = specific_points().next().is_some();
@@ -136,6 +141,8 @@ impl SituationRecord {
 
     /// Returns a sort key for the order in which plans try crash points. It follows the order of `crash_points`, except
     /// that the operation after a rename comes right after that rename. Programs often do those two in the wrong order.
+    ///
+    /// The key is the position of the point or of its rename, and whether the point follows a rename.
     pub fn crash_order(&self, point: &FaultPoint) -> (Option<usize>, bool) {
         let determines_position = |other: &FaultPoint| match &point.after_rename {
             Some(rename) => other.after_rename.is_none() && other.event == *rename,
@@ -145,7 +152,8 @@ impl SituationRecord {
     }
 }
 
-/// Returns the crash points, failable calls and other events of each situation that a recording run started.
+/// Sorts the events of a recording run into crash points, failable calls and other events, for each situation (such as
+/// startup) that the run started. `spans` says which of its steps belong to which situation.
 pub fn by_situation(
     recording: &Recording,
     spans: &[Span],
@@ -200,7 +208,8 @@ fn timeout_margin(situation: Situation, system: &SystemFile) -> Nanos {
 }
 
 /// Removes the crash points of the form "the operation after a rename" that gain nothing from waiting for the rename.
-/// Such a point is kept only if normal client work also performs the operation, but not the rename.
+/// Such a point is kept only if normal client work performs the same operation but not the rename, because only then
+/// does the rename single it out.
 fn remove_redundant_rename_successors(crash_points: &mut Vec<FaultPoint>) {
     let work_events: Vec<EventPattern> =
         crash_points.iter().filter(|point| point.is_also_in_work).map(|point| point.event.clone()).collect();
@@ -228,11 +237,12 @@ fn sort_most_promising_first(crash_points: &mut [FaultPoint], situations_by_poin
     });
 }
 
-/// The events that a recording run saw between the first and the last step of one situation.
+/// The events that a recording run saw while the system did one thing, such as starting up.
 struct SpanEvents<'a> {
     /// The recording run's table of event patterns, which `events` refer to by index.
     patterns: &'a [EventPattern],
     events: Vec<RecordedEvent>,
+    /// The time of the situation's first step.
     start_ns: u64,
     duration: Nanos,
 }
@@ -250,8 +260,8 @@ struct Occurrences {
 type OccurrenceMap<'a> = BTreeMap<(usize, &'a EventPattern), Occurrences>;
 
 impl<'a> SpanEvents<'a> {
-    /// Selects the events of `span`, or returns `None` if its first step never took effect. If its last step did not,
-    /// the span extends to the end of the recording.
+    /// Selects the events between the first and the last step of `span`. Returns `None` if the first step never took
+    /// effect. If the last step did not, the span extends to the end of the recording.
     fn new(recording: &'a Recording, span: &Span) -> Option<Self> {
         let (start_ns, start_index) = recording.step(span.first_step)?;
         let (end_ns, end_index) = match (recording.step(span.last_step), recording.events.last()) {
@@ -296,7 +306,7 @@ impl<'a> SpanEvents<'a> {
             let name = format!("{}: {}", owner, event.label());
             let count = count_matches(&occurrences, node, &event);
             // Twice the recorded time, in whole milliseconds.
-            let timeout = Nanos::millis(last_effective_ns / 500_000 + 1);
+            let timeout = Nanos::millis(last_effective_ns / (NANOS_PER_MILLI / 2) + 1);
 
             if let Some(known) = points.iter_mut().find(|known| known.name == name) {
                 known.merge(node_name, count, timeout);

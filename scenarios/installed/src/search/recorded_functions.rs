@@ -14,8 +14,9 @@ use crate::{
     spec::SystemFile,
 };
 
-/// If a function is entered at most this many times, plans pick the entry at which to suspend a thread uniformly. So
-/// few entries usually come from different callers, which makes each one as promising as the first.
+/// If a function is entered at most this many times, each entry is equally likely to be the one at which a plan
+/// suspends a thread. A function with so few entries usually has a different caller for each, so each is as promising
+/// as the first.
 const UNIFORM_ENTRIES_MAX: u64 = 4;
 
 /// The functions at which plans can suspend a thread in one situation, such as startup or an admin command.
@@ -33,7 +34,7 @@ pub struct RecordedFunction {
     /// Whether this is a Go function at whose entry a `hold` step suspends only the goroutine, not the whole thread.
     pub holds_only_goroutine: bool,
     /// How often the function was entered during the situation, summed over all machines. A recording run stops
-    /// counting at [`COUNT_MAX`].
+    /// counting at [`RECORDED_ENTRIES_MAX`].
     pub entry_count: u64,
     /// The time from the start of the situation to the first entry into the function.
     pub first_entry: Nanos,
@@ -53,9 +54,10 @@ pub enum FunctionCategory {
 }
 
 impl FunctionCategory {
+    /// All categories, most promising first.
     pub const ALL: [Self; 3] = [Self::Rare, Self::Frequent, Self::Other];
 
-    /// Returns the relative share of `hold` steps that target functions in this category.
+    /// Returns the relative share of the `hold` steps, which suspend a thread, that target functions in this category.
     pub const fn weight(self) -> usize {
         match self {
             Self::Rare => 4,
@@ -97,8 +99,9 @@ impl RecordedFunction {
     }
 }
 
-/// Returns the functions at which plans can suspend a thread, for each situation that the recording run completed.
-/// Situations without such functions are left out.
+/// Returns the functions at which plans can suspend a thread, for each situation (such as startup) that the recording
+/// run completed. `spans` says which of its steps belong to which situation. Situations without such functions are left
+/// out.
 pub fn by_situation(recording: &Recording, spans: &[Span]) -> BTreeMap<Situation, SituationFunctions> {
     let to_period = |span: &Span| {
         let start_ns = recording.step_time_ns(span.first_step)?;
@@ -118,7 +121,8 @@ pub fn by_situation(recording: &Recording, spans: &[Span]) -> BTreeMap<Situation
     for (name, counted) in &recording.functions {
         for (situation, period) in &periods {
             let entries_ns: Vec<u64> = counted.times_ns.iter().copied().filter(|ns| period.contains(ns)).collect();
-            let Some(category) = categorize(counted, *situation, !entries_ns.is_empty(), work_end_ns) else { continue };
+            let is_entered = !entries_ns.is_empty();
+            let Some(category) = categorize(counted, *situation, is_entered, work_end_ns) else { continue };
 
             let found = by_situation.entry(*situation).or_default();
             found.duration = found.duration.max(Nanos(period.end - period.start));
@@ -149,6 +153,7 @@ fn categorize(
     work_end_ns: u64,
 ) -> Option<FunctionCategory> {
     let is_during_work = |at_ns: &u64| *at_ns < work_end_ns;
+    // A routine function runs during the first start or during normal client work.
     let is_routine = counted.is_entered_before_steps || counted.times_ns.first().is_some_and(is_during_work);
     let is_routine_elsewhere = is_routine && situation != Situation::Work;
 

@@ -60,7 +60,8 @@ pub struct RecordedEvent {
     pub pattern_index: Option<usize>,
 }
 
-/// The raw result of one recording run: its events, the times of its steps, and how it ended.
+/// The raw result of one recording run, which looks for the events that faults can target: its events, the times of its
+/// steps, and how it ended.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Recording {
     /// The distinct kinds of events that occurred. `events` refer to them by index.
@@ -145,7 +146,8 @@ impl EventPattern {
     }
 }
 
-/// Performs a recording run of `plan` in an isolated process, or loads its result from the cache.
+/// Runs `plan` in an isolated process to record the events that faults can target, or loads the result from the cache.
+/// `purpose` says whether the run counts function entries.
 ///
 /// The run ends after the plan's last step. If it fails before that, the recording has fewer events or none, and its
 /// `observed` field says why. If the system refuses to start as root, this repeats the run as an ordinary user.
@@ -262,7 +264,8 @@ fn call_pattern(call: String, operand: String) -> EventPattern {
     event
 }
 
-/// Replaces each word of `path` that contains a digit with `*`, so that `snap/0002.tmp` becomes `snap/*.tmp`.
+/// Returns a pattern that also matches `path` in other runs. Each word that contains a digit becomes `*`, so
+/// `snap/0002.tmp` becomes `snap/*.tmp`.
 pub fn path_pattern(path: &str) -> String {
     let mut pattern = String::new();
     for part in path.split_inclusive(|c: char| !c.is_alphanumeric()) {

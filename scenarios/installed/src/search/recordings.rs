@@ -43,17 +43,18 @@ use crate::{
     },
 };
 
-/// How long the steps of a recording run may outlast the system file's `time`.
+/// How long the steps of a recording run, which finds the targets for faults, may outlast the system file's `time`.
 const RECORDING_OVERTIME: Nanos = Nanos::secs(240);
 
-/// How long a recording run keeps recording a situation after its steps are done. For example, some effects of an admin
-/// command occur after the command exits.
+/// How long a recording run keeps attributing events to an activity after its steps are done. For example, some effects
+/// of an admin command occur after the command exits.
 const LATE_EFFECTS_TIME: Nanos = Nanos::millis(400);
 
 /// The maximum number of values in a `[choices]` list that get their own recording runs.
 const RECORDED_VALUES_MAX: usize = 8;
 
-/// All recording runs of one system file. They are performed on demand, and shared by all of its plans.
+/// All recording runs of one system file. They find the crash points, calls and functions that faults target. Each is
+/// performed when a plan first needs it, and is then shared by all plans.
 #[derive(Default)]
 pub struct Recordings {
     /// The configurations in which the system is recorded. The first has the most machines, and the first value of each
@@ -81,8 +82,8 @@ pub struct Variant {
     function_records: BTreeMap<SituationGroup, OnceLock<GroupRecord>>,
 }
 
-/// The result of recording one group of situations. If a failure ended the first run, this includes the results of the
-/// further runs that recorded the remaining situations.
+/// The result of recording one group of situations (activities of the system, such as startup). If a failure ended the
+/// first run, this includes the results of the further runs that recorded the remaining situations.
 struct GroupRecord {
     /// The plan of the first run.
     plan: Plan<Installed>,
@@ -103,7 +104,7 @@ struct GroupRecord {
     violating_plan: Option<Plan<Installed>>,
 }
 
-/// One plan's access to the shared recording runs.
+/// One plan's access to the shared recording runs, which find the targets for its faults.
 ///
 /// It collects failures and evidence only from the runs that this plan uses. A plan must not depend on which runs other
 /// plans happened to need before it.
@@ -118,7 +119,8 @@ pub struct RecordingsView<'a> {
 }
 
 impl Recordings {
-    /// Lists the variants of `system` that can be recorded. This does not perform any run yet.
+    /// Lists the configurations of `system` that can be recorded, such as its largest and its smallest size. This does
+    /// not perform any run yet.
     pub fn new(system: &SystemFile) -> Self {
         if !system.searches_with(SearchPart::AimedFaults) {
             return Self::default();
@@ -127,6 +129,7 @@ impl Recordings {
         let variables =
             choices::find_all(&system.text).into_iter().filter(|choice| choice.kind == ChoiceKind::Variable);
         let longest_list = variables.map(|choice| distinct_value_positions(&choice).len()).max().unwrap_or(1);
+        // Each pair is `(has_most_machines, value_index)`.
         let largest = (true, 0);
         let smallest = (0..longest_list.min(RECORDED_VALUES_MAX)).map(|value_index| (false, value_index));
 
@@ -206,7 +209,8 @@ fn variant_value_position(choice: &Choice, has_most_machines: bool, value_index:
 }
 
 impl Variant {
-    /// Determines which situations can be recorded for `system`. This does not perform any run yet.
+    /// Determines which activities, such as startup or an admin command, can be recorded for one configuration of a
+    /// system. This does not perform any run yet.
     fn new(system: SystemFile, has_most_machines: bool, value_index: usize) -> Self {
         let no_recordings = Recordings::default();
         let builder = PlanBuilder::new(&system, system.limits.time, no_recordings.view(), fixed_stream());
@@ -223,11 +227,11 @@ impl Variant {
         &self.situations
     }
 
-    /// Returns the system for a plan that targets this variant's recorded points. It has the variant's values, except
-    /// for a random disk model.
+    /// Returns the system for a plan that targets the points recorded in this configuration. It takes the same value
+    /// from each list in `system_file` as the recording run did, except for a random disk model.
     ///
-    /// With `may_vary`, a variant that uses the first values of the `[choices]` lists replaces about half of them with
-    /// random ones.
+    /// With `may_vary`, about half of the `[choices]` variables get a random value instead. That applies only to a
+    /// configuration that uses their first values.
     pub fn system_for_plan(&self, system_file: &SystemFile, may_vary: bool, stream: &mut Stream) -> SystemFile {
         system_file.with_picked_values(|choice| match choice.kind {
             ChoiceKind::Disk => stream.below(choice.values.len() as u64) as usize,
@@ -240,13 +244,15 @@ impl Variant {
         })
     }
 
-    /// Returns this variant's situations that belong to `group`, and thus share a recording run.
+    /// Returns the situations (activities such as startup) of this configuration that belong to `group`, and thus share
+    /// a recording run.
     pub fn situations_in(&self, group: SituationGroup) -> Vec<Situation> {
         self.situations.iter().copied().filter(|situation| situation.group(&self.system) == group).collect()
     }
 
-    /// Records all situations in `group`. This takes one run, and a further one after each failure that leaves
-    /// situations unrecorded.
+    /// Runs the system through all situations (activities such as startup) in `group`, and returns the targets for
+    /// faults that it found. This takes one run, and a further one after each failure that leaves situations
+    /// unrecorded.
     fn record_group(&self, group: SituationGroup, purpose: Purpose) -> GroupRecord {
         let mut wanted = self.situations_in(group);
         if group == SituationGroup::Returns {
@@ -303,8 +309,9 @@ impl Variant {
         record
     }
 
-    /// Returns the evidence row that reports why a recording run ended early. For a violation that is not listed in
-    /// `known`, the row prevents exit status 0. Any other failure is only reported as a gap in what was checked.
+    /// Returns the evidence row that reports why a recording run ended early. For a violation that the system file's
+    /// `known` key does not list, the row prevents exit status 0. Any other failure is only reported as a gap in what
+    /// was checked.
     fn failure_row(&self, observed: &RecordingOutcome, reason: &str, purpose: Purpose) -> Row {
         // A violation does not count if the run counted function entries, because a program may notice the breakpoints.
         let is_violation = matches!((observed, purpose), (RecordingOutcome::Violated(_), Purpose::Recording));
@@ -314,7 +321,8 @@ impl Variant {
         Row::Gap(CoverageGap::Recording.with(&[reason]))
     }
 
-    /// Performs a single recording run that goes through `situations` in order, and analyses its events.
+    /// Performs a single recording run that puts the system into each of `situations` in order, and extracts the
+    /// targets for faults from its events.
     fn record_in_one_run(&self, situations: &[Situation], group: SituationGroup, purpose: Purpose) -> GroupRecord {
         let RecordingPlan { plan, spans, check_step } = RecordingPlan::new(&self.system, situations, group);
         let recording = recording::record(&plan, purpose);
@@ -355,7 +363,8 @@ impl RecordingPlan {
         let mut spans = Vec::new();
         let mut check_step = None;
 
-        chain.work(if is_one_off { 10 } else { 1 });
+        let initial_writes = if is_one_off { 10 } else { 1 };
+        chain.work(initial_writes);
         for situation in situations.iter().copied() {
             // A command may do different things from one time to the next, and on different machines.
             let repetitions = if matches!(situation, Situation::Admin(_)) && !is_one_off { 2 } else { 1 };
@@ -389,8 +398,8 @@ fn plan_with_recording_knobs(system: &SystemFile, steps: Vec<Step<Action>>) -> P
     plan
 }
 
-/// Adds steps to a recording run that start `situation` on `main_node` and wait until it is over. Returns the range of
-/// steps whose events belong to the situation.
+/// Adds steps to a recording run that start `situation`, such as a restart, on `main_node` and wait until it is over.
+/// Returns the range of steps whose events belong to the situation.
 fn add_recorded_situation(chain: &mut Chain<'_, '_>, situation: Situation, main_node: String) -> Span {
     let nodes = chain.builder.faultable_nodes();
     let first_step = chain.start_situation(situation, &main_node, &nodes);
@@ -440,7 +449,7 @@ impl<'a> RecordingsView<'a> {
         Some(record)
     }
 
-    /// Notes that this plan depends on `record`, so that the plan reports the record's evidence and any setup failure.
+    /// Notes that this plan uses the result of a recording run, so that the plan reports any failure in that run.
     fn note_use(&self, record: &'a GroupRecord) {
         if matches!(record.observed, RecordingOutcome::Broken(_)) && self.broken_record.get().is_none() {
             self.broken_record.set(Some(record));

@@ -18,33 +18,35 @@ use crate::spec::{
     steps::{Action, Isolation, StepKind, Target},
 };
 
-/// A rotation plan has one series of leader changes per this much of the fault phase, but at least one and at most two.
+/// A plan that takes out one leader after another has one series of such changes per this much of the fault phase, but
+/// at least one and at most two.
 const TIME_PER_SERIES: Nanos = Nanos::secs(12);
 
-/// The lengths, in seconds, from which a rotation plan picks its final idle period. They let the programs' timers
-/// expire.
+/// The lengths, in seconds, from which a plan picks the idle period that follows its leader changes. They let the
+/// programs' timers expire.
 const IDLE_SECONDS: [u64; 4] = [70, 70, 130, 310];
 
 /// A network fault under which a leader still accepts requests but cannot complete them. A rotation plan can inject it
 /// before it isolates the leader completely.
 #[derive(Clone, Copy)]
 struct PartialIsolation {
-    how: Isolation,
+    isolation: Isolation,
     /// The kind of fault that the system file must allow in addition to `isolate`.
     required_fault: StepKind,
+    /// The longest time before the complete isolation follows.
     duration_max: Nanos,
 }
 
 /// Cuts the leader off from its peers, and leaves the clients on its side.
 const WITH_CLIENTS: PartialIsolation = PartialIsolation {
-    how: Isolation::WithClients,
+    isolation: Isolation::WithClients,
     required_fault: StepKind::Partition,
     duration_max: Nanos::secs(12),
 };
 
 /// Blocks the messages that the leader's peers send to it, but not those that it sends.
 const INBOUND_BLOCKED: PartialIsolation =
-    PartialIsolation { how: Isolation::Deaf, required_fault: StepKind::Cut, duration_max: Nanos::secs(4) };
+    PartialIsolation { isolation: Isolation::Deaf, required_fault: StepKind::Cut, duration_max: Nanos::secs(4) };
 
 impl PlanBuilder<'_> {
     /// Adds the steps of a plan in the `Rotation` family, which takes out one leader after another. Plans with an even
@@ -58,7 +60,8 @@ impl PlanBuilder<'_> {
             chain.work_with_mild_fault();
             let phase_count = chain.builder.pick(&[2, 3, 3, 3, 3, 4]);
             for phase in 1..=phase_count {
-                chain.rotation_phase(phase == phase_count);
+                let is_last = phase == phase_count;
+                chain.rotation_phase(is_last);
             }
             chain.check();
         }
@@ -83,7 +86,8 @@ impl PlanBuilder<'_> {
 }
 
 impl Chain<'_, '_> {
-    /// Takes one machine, usually the leader, out of the cluster for a few writes, and then heals all faults.
+    /// Appends steps that take one machine, usually the leader, out of the cluster for a few writes, and then heal all
+    /// faults.
     ///
     /// The last phase of a series (`is_last`) usually also crashes all machines before the writes, so that only what is
     /// on their disks counts.
@@ -103,8 +107,8 @@ impl Chain<'_, '_> {
         self.then(Action::Heal { node: None });
     }
 
-    /// Takes the leader out of the cluster until the clients complete `writes` writes, and then heals all faults. Adds
-    /// no steps if the system file allows no suitable fault.
+    /// Appends steps that take the leader out of the cluster until the clients complete `writes` writes, and then heal
+    /// all faults. Appends nothing if the system file allows no suitable fault.
     pub fn work_without_leader(&mut self, writes: u64) {
         let leader = self.builder.pick_leader();
         if let Some(outage) = self.builder.pick_outage(leader, UNTIL_HEALED) {
@@ -114,8 +118,8 @@ impl Chain<'_, '_> {
         }
     }
 
-    /// Lets the whole cluster process a few writes. Half of the time, this first injects a mild fault, such as a clock
-    /// jump or a connection reset.
+    /// Appends a step that lets the whole cluster process a few writes. Half of the time, a mild fault precedes it,
+    /// such as a clock jump or a connection reset.
     fn work_with_mild_fault(&mut self) {
         let kinds = self.builder.allowed_among(&[
             StepKind::Clock,
@@ -134,8 +138,8 @@ impl Chain<'_, '_> {
         self.work_briefly();
     }
 
-    /// Makes the leader or the second-busiest machine unavailable until the next `heal` step. A leader may first be
-    /// partially isolated, so that it accepts requests that it cannot complete.
+    /// Appends steps that make the leader or the second-busiest machine unavailable until the next `heal` step. A
+    /// leader may first be partially isolated, so that it accepts requests that it cannot complete.
     ///
     /// `upcoming_crash` is the kind of crash that the caller injects into all machines next, if any.
     fn take_out_one_machine(&mut self, upcoming_crash: Option<StepKind>) {
@@ -147,12 +151,12 @@ impl Chain<'_, '_> {
 
         let partial = self.builder.pick(&[Some(WITH_CLIENTS), Some(INBOUND_BLOCKED), Some(INBOUND_BLOCKED), None]);
         let can_isolate_leader = upcoming_crash.is_none() && is_leader && self.builder.allows(StepKind::Isolate);
-        if let Some(PartialIsolation { how, required_fault, duration_max }) = partial
+        if let Some(PartialIsolation { isolation, required_fault, duration_max }) = partial
             && can_isolate_leader
             && self.builder.allows(required_fault)
         {
             let lasting = log_uniform_time(&mut self.builder.stream, Nanos(duration_max.0 / 4)..=duration_max);
-            self.then(Action::Isolate { node, lasting, how });
+            self.then(Action::Isolate { node, lasting, how: isolation });
             self.delay(lasting);
             self.then(Action::Isolate { node: Target::new(SAME), lasting: UNTIL_HEALED, how: Isolation::Alone });
         } else {

@@ -112,7 +112,9 @@ pub enum FaultTiming {
     Write,
     /// A log line, or an event or assertion that a program reports.
     LogLine,
+    /// A program sends a network message.
     MessageSent,
+    /// A program receives a network message.
     MessageReceived,
     /// The entry into a function.
     Function,
@@ -153,8 +155,8 @@ pub enum Aftermath {
     KeepCondition,
 }
 
-/// The values that each option of a long round can take for one system. The options whose values are the same for all
-/// systems are constants instead.
+/// The values that each option of a long round, such as its cluster condition or its fault, can take for one system.
+/// The options whose values are the same for all systems are constants instead.
 pub struct OptionLists {
     conditions: Vec<Condition>,
     condition_targets: Vec<ConditionTarget>,
@@ -246,21 +248,21 @@ fn possible_conditions(builder: &PlanBuilder<'_>) -> Vec<Condition> {
         |kind: StepKind| combines_faults && kind.has_duration() && ![StepKind::Hold, StepKind::Isolate].contains(&kind);
     let faults = builder.allowed_faults.iter().map(|kind| (Condition::Fault(*kind), can_be_condition(*kind)));
 
-    let isolations = Isolation::ALL.iter().map(|how| {
-        let required_fault = match how {
+    let isolations = Isolation::ALL.iter().map(|isolation| {
+        let required_fault = match isolation {
             Isolation::Alone => StepKind::Isolate,
             Isolation::WithClients | Isolation::OneLink => StepKind::Partition,
             Isolation::Deaf | Isolation::Mute => StepKind::Cut,
         };
         let is_possible = combines_faults && builder.allows(StepKind::Isolate) && builder.allows(required_fault);
-        (Condition::Isolated(*how), is_possible)
+        (Condition::Isolated(*isolation), is_possible)
     });
 
     keep_possible(fixed.into_iter().chain(faults).chain(isolations))
 }
 
-/// Returns the targets that the condition of a long round can have: each kind of machine, each role, and `busiest` if
-/// there are several machines.
+/// Returns the machines that a long round can pause, isolate or otherwise put into its initial condition: any machine
+/// of each `[node.NAME]` table, each role, and `busiest` if there are several machines.
 fn possible_condition_targets(builder: &PlanBuilder<'_>) -> Vec<ConditionTarget> {
     let faultable = builder.faultable_nodes();
     let mut names_by_kind = Vec::<(&str, Vec<String>)>::new();
@@ -280,7 +282,8 @@ fn possible_condition_targets(builder: &PlanBuilder<'_>) -> Vec<ConditionTarget>
     targets
 }
 
-/// Returns the activities that long rounds can run in this system, including one for each admin table.
+/// Returns the activities during which long rounds can inject a fault in this system, including one for each
+/// `[admin.NAME]` table.
 fn possible_activities(builder: &PlanBuilder<'_>) -> Vec<Activity> {
     let system = builder.system;
     let admins = builder.runnable_admins();
@@ -296,8 +299,8 @@ fn possible_activities(builder: &PlanBuilder<'_>) -> Vec<Activity> {
     activities
 }
 
-/// Returns the faults that a long round can inject, starting with `None` for no fault. File damage and sweeps are left
-/// to their own plan families.
+/// Returns the faults that a long round can inject, starting with `None` for no fault. The `damage` and `sweep` steps
+/// are left to their own plan families.
 fn possible_faults(builder: &PlanBuilder<'_>) -> Vec<Option<StepKind>> {
     let kinds =
         builder.allowed_faults.iter().copied().filter(|kind| ![StepKind::Damage, StepKind::Sweep].contains(kind));

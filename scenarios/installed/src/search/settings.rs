@@ -8,7 +8,7 @@ use harness::{
 };
 
 use super::{
-    OVERTIME_FACTOR, OVERTIME_MAX,
+    NANOS_PER_MILLI, OVERTIME_FACTOR, OVERTIME_MAX,
     families::{Family, Turn},
     loads, log_uniform_time,
     short_rounds::Theme,
@@ -18,7 +18,7 @@ use crate::spec::{Installed, SystemFile, knobs, settings::SearchPart};
 /// A plan that shortens the system file's `time` keeps a fault phase of at least this length.
 const SHORTENED_TIME_MIN: Nanos = Nanos::secs(8);
 
-/// Sets the knobs that plans of all families use: the run length, the sync duration, and how the clients behave.
+/// Sets the knobs that random plans of all families use: the run length, the sync duration, and how the clients behave.
 pub fn generate_general_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, turn: &Turn<'_>) {
     let family = turn.family;
     // These plans need no recording run, and their steps do not wait for the system.
@@ -29,7 +29,7 @@ pub fn generate_general_knobs(plan: &mut Plan<Installed>, system: &SystemFile, s
     // Short runs inject more faults for their cost, and long ones let the programs' timers expire.
     let full_time = plan.setup.limits.time;
     let divided_ns = (full_time.0 / stream.range(1..=3)).max(SHORTENED_TIME_MIN.0);
-    let shortened_time = Nanos::millis(divided_ns / 1_000_000).min(full_time);
+    let shortened_time = Nanos::millis(divided_ns / NANOS_PER_MILLI).min(full_time);
     if is_unaimed {
         plan.knobs.set(knobs::TIME, shortened_time);
     }
@@ -38,7 +38,7 @@ pub fn generate_general_knobs(plan: &mut Plan<Installed>, system: &SystemFile, s
     let sync_times = if has_loose_timing && stream.ratio(1, 4) {
         Nanos::millis(20)..=Nanos::millis(300)
     } else {
-        Nanos(100_000)..=Nanos::millis(20)
+        Nanos(NANOS_PER_MILLI / 10)..=Nanos::millis(20)
     };
     let sync_time = log_uniform_time(stream, sync_times);
     if system.searches_with(SearchPart::SlowSyncs) {
@@ -69,6 +69,8 @@ pub fn generate_general_knobs(plan: &mut Plan<Installed>, system: &SystemFile, s
     }
 
     plan.knobs.set(knobs::THROTTLE, true);
+    // With `impatient`, `reenact.node()` in a Python client briefly avoids a machine that kept the client waiting for a
+    // second. Two out of three plans with loose timing set it, and all others, but a rotation may clear it.
     if !has_loose_timing || stream.ratio(2, 3) {
         plan.knobs.set(knobs::IMPATIENT, true);
     }
@@ -81,7 +83,8 @@ pub fn generate_general_knobs(plan: &mut Plan<Installed>, system: &SystemFile, s
     }
 }
 
-/// Picks the mean number of operations that a client runs between two pauses, or leaves that knob at its default.
+/// Sets the mean number of operations that a client runs between two pauses, or leaves that knob at its default. The
+/// plan's family decides which values are possible.
 fn generate_burst_knob(plan: &mut Plan<Installed>, stream: &mut Stream, family: Family, run_time: Nanos) {
     let candidates: &[Option<u64>] = match family {
         Family::UnaimedRounds | Family::Damage => &[None, None, Some(2), Some(32)],
@@ -113,14 +116,15 @@ fn generate_value_size_knob(plan: &mut Plan<Installed>, system: &SystemFile, str
     }
 }
 
-/// Sets the knobs for a plan that runs admin tables. It often pauses the clients when a command starts, or turns off
-/// the `[workload.KIND]` tables, because their writes can hide the state that the command leaves behind.
+/// Sets the knobs for a plan that runs admin commands. They often pause the clients when a command starts, or turn off
+/// the `[workload.KIND]` tables, because further writes can hide the state that the command leaves behind.
 pub fn generate_admin_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
     if stream.ratio(2, 3) {
         plan.knobs.set(knobs::QUIET, Nanos::millis(stream.range(4..=10) * 100));
     }
 
-    // Only keys are checked between rounds, but each workload must still be combined with each admin table.
+    // Checks between rounds cover only the key operations of `[client]`. Some plans keep the other workloads anyway,
+    // because each must be combined with each admin table.
     let only_keys_thirds = if family == Family::ShortRounds { 2 } else { 1 };
     if !system.workload_tables.is_empty() && stream.ratio(only_keys_thirds, 3) {
         plan.knobs.set(knobs::ONLY_KEYS, true);
@@ -133,7 +137,7 @@ pub fn generate_survival_knobs(plan: &mut Plan<Installed>, system: &SystemFile, 
     plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
     // Syncs stay fast, because a plan may contain thousands of operations with one sync each.
     if system.searches_with(SearchPart::SlowSyncs) {
-        plan.knobs.set(knobs::SYNC_TIME, log_uniform_time(stream, Nanos(100_000)..=Nanos::millis(2)));
+        plan.knobs.set(knobs::SYNC_TIME, log_uniform_time(stream, Nanos(NANOS_PER_MILLI / 10)..=Nanos::millis(2)));
     }
     if plan.setup.has_only_operations() {
         return;

@@ -1,8 +1,8 @@
 //! Short rounds: plans with dozens of rounds, each of which injects one fault at one recorded point.
 //!
-//! A round has an *aim*: a situation, a file operation, call or function in it, and a fault. A plan's number selects a
-//! *theme* (crashes, holds or failed calls), a group of situations, and a variant of the system, so that the plan needs
-//! only one recording run. Together these define a list of aims.
+//! A round has an *aim*: a situation (such as startup), a file operation, call or function in it, and a fault. A plan's
+//! number selects a *theme* (crashes, suspended threads or failed calls), a group of situations, and a variant
+//! (configuration) of the system, so that the plan needs only one recording run. Together these define a list of aims.
 //!
 //! The plan's number also selects a slice of that list, so no state passes between plans. After its last aim, a list
 //! starts over. The rounds then still differ, because everything that an aim leaves open is random.
@@ -36,23 +36,27 @@ use super::{
 };
 use crate::spec::{Installed, SystemFile, faults::applicable_faults, knobs, settings::SearchPart, steps::StepKind};
 
-/// A plan whose steps wait for the system has one short round per this much of the system file's `time`, within limits.
+/// A plan has one short round (one fault at a recorded point) per this much of the system file's `time`, within limits.
+/// This applies if its steps can wait for the system.
 const TIME_PER_ROUND: Nanos = Nanos::millis(500);
 
-/// The minimum number of short rounds in a plan whose steps wait for the system.
+/// The minimum number of short rounds, each of which injects one fault, in a plan whose steps wait for the system.
 const ROUNDS_MIN: u64 = 4;
 
-/// The maximum number of short rounds in a plan for a system with several machines.
+/// The maximum number of short rounds, each of which injects one fault, in a plan for a system with several machines.
 const ROUNDS_MAX: u64 = 20;
 
-/// The maximum number of short rounds in a plan for a single machine, on which rounds are cheaper.
+/// The maximum number of short rounds, each of which injects one fault, in a plan for a single machine. Rounds are
+/// cheaper there.
 const ROUNDS_MAX_SINGLE_MACHINE: u64 = 32;
 
-/// A short round in which a machine catches up or rejoins costs as much as this many other rounds.
+/// A short round in which a machine returns from an outage costs as much as this many other rounds, so such plans have
+/// fewer rounds.
 const RETURN_ROUND_COST: u64 = 4;
 
-/// The simulated time that a plan budgets for each short round. Normally it extends the plan's overtime. If the system
-/// does not support `check` steps, there is no overtime, and this limits how many rounds fit into `time`.
+/// The simulated time that a plan budgets for each short round. Normally each round lets the steps outlast the system
+/// file's `time` by this much more. If the system does not support `check` steps, the rounds must fit into `time`, and
+/// this limits their number.
 const ROUND_TIME_BUDGET: Nanos = Nanos::secs(4);
 
 /// In a plan with short rounds, only one in this many `check` steps also queries the invariants.
@@ -61,18 +65,19 @@ const CHECKS_PER_INVARIANT_QUERY: u64 = 12;
 /// The number of operations that each client runs while a short round waits for its fault. The clients then pause.
 const OPERATIONS_PER_CLIENT: u64 = 3;
 
-/// Once short rounds have gone through a list of aims this many times, the list keeps only one in this many of its
-/// turns, and passes the others on. A single plan also goes through a short list at most this many times.
+/// A list of aims (recorded points, each with a fault) counts as exhausted once plans have tried each aim this many
+/// times. It then gets only one in this many of its plans, and the others use another list. A single plan also repeats
+/// a short list at most this many times.
 const PASSES_UNTIL_EXHAUSTED: u64 = 3;
 
 /// The factor by which matching a `--focus` word increases the share of short rounds that a fault or a target gets.
 const FOCUS_BOOST: usize = 4;
 
-/// The maximum number of lists of aims that a plan with short rounds tries, to find one that is neither empty nor
-/// exhausted.
+/// The maximum number of lists of aims (recorded points, each with a fault) that a plan considers, to find one that is
+/// neither empty nor already tried often enough.
 const LIST_ATTEMPTS: u64 = 12;
 
-/// The kind of fault that all short rounds in one plan inject.
+/// The kind of fault that a plan with short rounds injects, once in each round.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Theme {
     /// Kills, power losses and clean stops.
@@ -94,7 +99,8 @@ impl Theme {
     }
 }
 
-/// The faults that one plan with short rounds injects, and the configuration of the system that they were recorded on.
+/// The faults that one plan with short rounds injects, one per round, and the configuration of the system in which
+/// their targets were recorded.
 pub struct Batch<'a> {
     pub theme: Theme,
     pub variant: &'a Variant,
@@ -108,8 +114,8 @@ pub struct Batch<'a> {
     list: AimList<'a>,
 }
 
-/// Returns the themes of short rounds (crashes, holds, failed calls) that the system file allows, each with its
-/// relative share of the plans.
+/// Returns the kinds of faults that short rounds may inject into this system (crashes, suspended threads, failed
+/// calls), each with its relative share of the plans.
 pub fn weighted_themes(system: &SystemFile, focus: &Focus) -> Vec<(Theme, usize)> {
     let allowed = applicable_faults(system);
     // A focus on two locations that names no fault usually describes a race between them.
@@ -131,8 +137,8 @@ pub fn weighted_themes(system: &SystemFile, focus: &Focus) -> Vec<(Theme, usize)
     themes
 }
 
-/// Selects the faults for plan `number` of the short rounds family, which may perform recording runs. Returns `None` if
-/// those found nothing to target.
+/// Selects the faults for plan `number` of the short rounds family, which injects one fault per round at a recorded
+/// point. This may perform recording runs, and returns `None` if they found nothing to target.
 pub fn select_batch<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: u64) -> Option<Batch<'a>> {
     let mut exhausted_batch = None;
     // If a list is empty or exhausted, try the list of the next plan number instead.
@@ -147,7 +153,8 @@ pub fn select_batch<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: 
 
         let round_count = rounds_per_plan(recordings, variant, group).min(PASSES_UNTIL_EXHAUSTED * aim_count);
         let completed_passes = earlier_plans.saturating_mul(round_count) / aim_count;
-        // The regular slice belongs to the plan that selects this list at its first attempt. Others take a later one.
+        // A plan that reaches this list only as a fallback takes a distant slice, so that it does not repeat a plan
+        // that selects the list at its first attempt.
         let slice_index = earlier_plans.wrapping_add(attempt * SUBSTITUTE_OFFSET);
         let aims = list.slice(slice_index.wrapping_mul(round_count), round_count);
         let totals = coverage::total_rows(recordings, variant, &list, focus);
@@ -163,7 +170,8 @@ pub fn select_batch<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: 
     exhausted_batch
 }
 
-/// Identifies the list of aims from which a plan with short rounds takes its faults.
+/// Identifies the list of aims (recorded points, each with a fault) from which a plan with short rounds takes its
+/// faults.
 struct SelectedList<'a> {
     theme: Theme,
     group: SituationGroup,
@@ -172,8 +180,9 @@ struct SelectedList<'a> {
     earlier_plans: u64,
 }
 
-/// Selects the theme, the group of situations and the variant of the system for plan `number` of the short rounds
-/// family. Each of them takes turns by weight. Returns `None` if there is nothing to choose from.
+/// Decides what plan `number` of the short rounds family tests: the kind of fault, the group of activities during which
+/// to inject it, and the system's configuration. Consecutive plans cycle through each of these by weight. Returns
+/// `None` if there is nothing to choose from.
 fn select_list<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: u64) -> Option<SelectedList<'a>> {
     let largest = recordings.variants().first()?;
     let (theme, number_in_theme) = select_weighted(&weighted_themes(&largest.system, focus), number)?;
@@ -183,8 +192,8 @@ fn select_list<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: u64) 
     Some(SelectedList { theme, group, variant, earlier_plans })
 }
 
-/// Returns the groups of situations in which short rounds inject the faults of `theme`, each with its relative share of
-/// the plans. `largest` is the variant of the system with the most machines.
+/// Returns the groups of situations (activities such as startup) in which short rounds inject the faults of `theme`,
+/// each with its relative share of the plans. `largest` is the system's configuration with the most machines.
 fn weighted_groups(largest: &Variant, focus: &Focus, theme: Theme) -> Vec<(SituationGroup, usize)> {
     let system = &largest.system;
     let mut groups: Vec<SituationGroup> =
@@ -243,7 +252,7 @@ fn weighted_variants<'a>(
         if variant.situations_in(group).is_empty() || !supports_focus {
             continue;
         }
-        // Holds would need another recording run, which counts function entries, for each value in `[choices]`.
+        // To suspend threads, each value in `[choices]` would need another recording run that counts function entries.
         let has_first_values = variant.value_index == 0;
         if theme == Theme::Holds && !has_first_values {
             continue;
@@ -254,8 +263,9 @@ fn weighted_variants<'a>(
     weighted
 }
 
-/// Returns the number of short rounds in a plan for this variant and group of situations. It also selects `variant` in
-/// `recordings`, to find out whether that variant supports `check` steps.
+/// Returns the number of short rounds, each of which injects one fault, in a plan for this configuration of the system
+/// and this group of activities. It also selects `variant` in `recordings`, to find out whether that configuration
+/// supports `check` steps.
 fn rounds_per_plan<'a>(recordings: &RecordingsView<'a>, variant: &'a Variant, group: SituationGroup) -> u64 {
     let time = variant.system.limits.time;
     let rounds_max = if variant.system.members().count() == 1 { ROUNDS_MAX_SINGLE_MACHINE } else { ROUNDS_MAX };

@@ -3,6 +3,9 @@
 //!
 //! Recording runs find the crash points of each situation. Plans then get the system into that situation in the same
 //! way, with [`Chain::start_situation`].
+//!
+//! A situation is an activity that can be recorded. The `Activity` of a long round is a separate type, because it also
+//! covers idle periods and several admin commands at once.
 
 use harness::plan::Nanos;
 
@@ -22,7 +25,7 @@ const WRITES_MISSED_BEFORE_REJOIN: u64 = 50;
 /// Something that a system can be doing when a plan injects a fault. Each situation has its own crash points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Situation {
-    /// The admin table with this index runs.
+    /// An operator task runs: the `[admin.NAME]` table with this index.
     Admin(usize),
     /// A machine returns from a long outage, during which the others took writes, ran admin commands and restarted.
     Rejoin,
@@ -38,8 +41,8 @@ pub enum Situation {
     Upgrade,
 }
 
-/// A set of situations that are recorded in the same recording run. All faults in a plan with short rounds target
-/// situations from one group.
+/// A set of situations (activities of the system, such as startup) that one recording run observes together. All faults
+/// in a plan with short rounds target situations from one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SituationGroup {
     /// Normal client work, the admin commands, startup and shutdown.
@@ -126,7 +129,8 @@ impl PlanBuilder<'_> {
 }
 
 impl Chain<'_, '_> {
-    /// Appends the steps that put the system into `situation`, and returns the number of the step at which it starts.
+    /// Appends the steps that make the system do what `situation` names, such as restarting. Returns the number of the
+    /// step at which that activity starts.
     ///
     /// `main_node` is the machine that is upgraded, returns from an outage, or runs the admin table. `restarted_nodes`
     /// are the machines that go down for [`Situation::Start`] and [`Situation::Stop`].
@@ -156,7 +160,8 @@ impl Chain<'_, '_> {
                 let mut others = self.builder.faultable_nodes();
                 others.retain(|node| node != main_node);
                 if let Some(first) = others.first() {
-                    self.run_commands(first, None, 2);
+                    let count_max = 2;
+                    self.add_commands(first, None, count_max);
                     self.crash_with_any_kind(&others);
                     self.work(2);
                 }
@@ -165,8 +170,8 @@ impl Chain<'_, '_> {
         }
     }
 
-    /// Makes `node` unavailable until the next `heal` step, with the first of `kinds` that the system file allows. Does
-    /// nothing if it allows none.
+    /// Appends a step that makes `node` unavailable until the next `heal` step, with the first of `kinds` that the
+    /// system file allows. Appends nothing if it allows none.
     fn take_out_until_healed(&mut self, node: &str, kinds: &[StepKind]) {
         if let Some(kind) = self.builder.allowed_among(kinds).first() {
             let action = self.builder.fault_action(*kind, Target::new(node), UNTIL_HEALED);

@@ -22,11 +22,12 @@ use crate::{
     },
 };
 
-/// The maximum number of rounds in a plan that compares states. Each round changes the state and disrupts the system.
+/// The maximum number of rounds in a plan that checks a `survives` invariant. Each round changes the system's state,
+/// disrupts the system, and compares the state.
 const ROUNDS_MAX: u64 = 4;
 
-/// The events at which a crash can interrupt an operation or an admin table. File writes are listed three times to make
-/// them more likely, because that is where most half-finished work shows.
+/// The events at which a crash can interrupt an operation or an operator task. File writes are listed three times to
+/// make them more likely, because that is where most half-finished work shows.
 const INTERRUPTION_EVENTS: [&str; 6] =
     [FILE_WRITTEN, FILE_WRITTEN, FILE_WRITTEN, "file-synced", MESSAGE_RECEIVED, MESSAGE_SENT];
 
@@ -76,7 +77,8 @@ pub fn plan_kind(system: &SystemFile, seed: u64) -> Option<(PlanKind, u64)> {
     Some((kind, repetitions * count_plans(cycle) + count_plans(&cycle[..index])))
 }
 
-/// Generates the rounds of a plan that compares states, and remembers what earlier rounds did to the system.
+/// Generates the rounds of a plan that compares the output of a `survives` invariant across disruptions. It remembers
+/// what earlier rounds did to the system.
 struct SurvivalRounds<'b, 'a> {
     chain: Chain<'b, 'a>,
     /// The admin table or upgrade that the scenario tests. An admin table is cleared once a round has run it, whereas
@@ -151,8 +153,8 @@ impl SurvivalRounds<'_, '_> {
         }
     }
 
-    /// Waits for one of the first file writes, syncs or messages after the step numbered `start`. Then crashes either
-    /// the machine on which that event occurred, or all machines.
+    /// Adds steps that wait for one of the first file writes, syncs or messages after the step numbered `start`. They
+    /// then crash either the machine on which that event occurred, or all machines.
     fn interrupt_with_crash(&mut self, start: u64, kind: StepKind) {
         let builder = &mut self.chain.builder;
         let nth = builder.pick(&[1, 1, 1, 2, 2, 3, 4]);
@@ -167,8 +169,8 @@ impl SurvivalRounds<'_, '_> {
         }
     }
 
-    /// Adds something that the system's state must survive: an admin table, a release change or a fault. In the last
-    /// round, this always ends with a crash, so that the state has to be recovered from the disks.
+    /// Adds the steps that the system's state must survive: an operator task, a release change or a fault. In the last
+    /// round, they always end with a crash, so that the state has to be recovered from the disks.
     fn disrupt(&mut self, is_last: bool) {
         let delay = Nanos::millis(self.chain.builder.pick(&DISRUPTION_DELAYS_MS));
         let task = self.pick_operator_task();
@@ -176,7 +178,7 @@ impl SurvivalRounds<'_, '_> {
 
         self.chain.delay(delay);
         match task {
-            Some(Situation::Admin(admin)) => self.run_admin(admin),
+            Some(Situation::Admin(admin)) => self.add_admin(admin),
             Some(_) => self.change_release(),
             None if prefers_crash => self.crash(),
             None => self.inject_any_fault(),
@@ -186,8 +188,9 @@ impl SurvivalRounds<'_, '_> {
         }
     }
 
-    /// Decides whether a round runs an admin table or changes releases, and returns that as a situation. The scenario's
-    /// own table or upgrade takes priority. `None` means that the round injects only a fault.
+    /// Decides whether a round runs an `[admin.NAME]` table or changes releases, and returns [`Situation::Admin`] or
+    /// [`Situation::Upgrade`] accordingly. The scenario's own table or upgrade takes priority. `None` means that the
+    /// round injects only a fault.
     fn pick_operator_task(&mut self) -> Option<Situation> {
         let builder = &mut self.chain.builder;
         let mut admins = if builder.system.has_faults { builder.runnable_admins() } else { Vec::new() };
@@ -204,9 +207,9 @@ impl SurvivalRounds<'_, '_> {
         }
     }
 
-    /// Runs the admin table with the index `admin` until it finishes. One time in three, a crash interrupts it. If the
-    /// table is meant to change the state, this reads the state again afterwards.
-    fn run_admin(&mut self, admin: usize) {
+    /// Adds steps that run the `[admin.NAME]` table with the index `admin` until it finishes. One time in three, a
+    /// crash interrupts it. If the table is meant to change the system's state, a further step reads the new state.
+    fn add_admin(&mut self, admin: usize) {
         let builder = &mut self.chain.builder;
         let node = builder.pick(&builder.faultable_nodes());
         self.has_run_procedure |= !builder.is_command(admin);
@@ -226,8 +229,9 @@ impl SurvivalRounds<'_, '_> {
         }
     }
 
-    /// Upgrades the machines that still run the original release, or rolls them all back if there are none. If the
-    /// system supports rollbacks, this sometimes changes only one machine, so that the releases stay mixed for a round.
+    /// Adds steps that upgrade the machines that still run the original release, or roll them all back if there are
+    /// none. If the system supports rollbacks, they sometimes change only one machine, so that the releases stay mixed
+    /// for a round.
     fn change_release(&mut self) {
         let builder = &mut self.chain.builder;
         let may_mix = builder.system.has_rollback;
@@ -254,8 +258,8 @@ impl SurvivalRounds<'_, '_> {
         }
     }
 
-    /// Crashes one machine, or half of the time all of them, because replicas may repair a single one. If the system
-    /// file allows no crashes, this injects another fault instead.
+    /// Adds steps that crash one machine, or half of the time all of them, because replicas may repair a single one. If
+    /// the system file allows no crashes, this adds another fault instead.
     fn crash(&mut self) {
         let builder = &mut self.chain.builder;
         let crash_kinds = builder.allowed_among(&CRASHES);
@@ -269,7 +273,7 @@ impl SurvivalRounds<'_, '_> {
         self.chain.crash(kind, &nodes);
     }
 
-    /// Injects a random fault that needs no event to wait for, if the system file allows one. Half of these faults last
+    /// Adds a random fault that needs no event to wait for, if the system file allows one. Half of these faults last
     /// long enough to cause a failover.
     fn inject_any_fault(&mut self) {
         let builder = &mut self.chain.builder;

@@ -5,21 +5,26 @@
 
 use harness::Plan;
 
-use super::{builder::PlanBuilder, chain::Chain};
+use super::{
+    builder::{ANY_NODE, PlanBuilder},
+    chain::Chain,
+};
 use crate::spec::{
     Installed, knobs,
     settings::SearchPart,
     steps::{Action, StepKind, Target},
 };
 
-/// The number of power losses that a sweep tests. Together they cost about as much as two or three other plans.
+/// The number of earlier points in a run at which a `sweep` step tests a power loss. Together they cost about as much
+/// as two or three other plans.
 const SWEEP_STATES: u64 = 40;
 
-/// The number of power losses that a sweep tests if the system file turns off both `rounds` and `crash-points`. No
-/// other plans have to wait then, and a longer sweep spends a smaller share of its time on the initial run.
+/// The number of power losses that a `sweep` step tests if the system file turns off both `rounds` and `crash-points`.
+/// No plans with rounds compete for the time then, and a longer sweep spends a smaller share of it on the initial run.
 const SWEEP_STATES_WITHOUT_ROUNDS: u64 = 200;
 
-/// The maximum number of admin commands that a plan runs before its `sweep` step.
+/// The maximum number of admin commands that a plan runs before its `sweep` step, which then tests a power loss at
+/// their file operations.
 const COMMANDS_MAX: usize = 8;
 
 impl PlanBuilder<'_> {
@@ -27,7 +32,7 @@ impl PlanBuilder<'_> {
     /// tests a power loss at many of their file operations. `number` counts the plans in this family.
     pub fn add_sweep_steps(&mut self, plan: &mut Plan<Installed>, number: u64) {
         let system = self.system;
-        // A sweep checks only keys, so there is no point in running other workloads.
+        // A sweep checks only the key operations of `[client]`, so there is no point in running other workloads.
         if system.client.has_program() && !system.workload_tables.is_empty() {
             plan.knobs.set(knobs::ONLY_KEYS, true);
         }
@@ -48,7 +53,7 @@ impl PlanBuilder<'_> {
         }
         chain.work(32);
         for admin in commands.into_iter().take(COMMANDS_MAX) {
-            chain.run_admin(admin, "");
+            chain.add_admin(admin, ANY_NODE);
             chain.work_briefly();
         }
         chain.work(32);

@@ -18,7 +18,8 @@ use super::{
 };
 use crate::spec::{settings::SearchPart, steps::StepKind};
 
-/// A repeating order in which plan families take turns. Each family lists its slots in the cycle in its [`Slots`].
+/// A repeating order in which consecutive seeds go to the plan families (generation strategies). Each family lists its
+/// positions in the cycle in its [`Slots`].
 #[derive(Clone, Copy)]
 struct Cycle {
     /// The number of slots, each of which corresponds to one seed.
@@ -27,13 +28,13 @@ struct Cycle {
     slots: fn(&Slots) -> &'static [usize],
 }
 
-/// The order of plan families in the scenario of an admin table or of the upgrade.
+/// The order in which seeds go to the plan families in a scenario that tests one operator task or the upgrade.
 const SUBJECT_CYCLE: Cycle = Cycle { length: 5, slots: |slots| slots.with_subject };
 /// The order of plan families if the user passes `--focus`.
 const FOCUS_CYCLE: Cycle = Cycle { length: 8, slots: |slots| slots.with_focus };
-/// The order of plan families for a system with at least [`MANY_ADMINS_MIN`] admin tables.
+/// The order of plan families for a system with at least [`MANY_ADMINS_MIN`] `[admin.NAME]` tables.
 const MANY_ADMINS_CYCLE: Cycle = Cycle { length: 12, slots: |slots| slots.with_many_admins };
-/// The order of plan families for a system with a few admin tables.
+/// The order of plan families for a system with a few `[admin.NAME]` tables.
 const ADMINS_CYCLE: Cycle = Cycle { length: 12, slots: |slots| slots.with_admins };
 /// The order of plan families for a cluster without admin tables, if faults can take a machine away from its peers.
 const PEERS_CYCLE: Cycle = Cycle { length: 7, slots: |slots| slots.with_peers };
@@ -42,15 +43,17 @@ const DEFAULT_CYCLE: Cycle = Cycle { length: 3, slots: |slots| slots.otherwise }
 /// The order in which plan families fill the slots that the other cycles leave open.
 const OPEN_SLOTS_CYCLE: Cycle = Cycle { length: 24, slots: |slots| slots.open };
 
-/// A system with at least this many admin tables gives more of its seeds to short rounds.
+/// A system with at least this many `[admin.NAME]` tables gives more of its seeds to short rounds, which work through
+/// the crash points of each table.
 const MANY_ADMINS_MIN: usize = 8;
 
-/// If the plan family or the list of crash points that a seed selects has nothing to target, another one generates the
-/// plan instead. A multiple of this offset is then added to the plan's number, so that the plan does not duplicate one
-/// of the substitute's own.
+/// Keeps fallback plans distinct from regular ones. If the plan family or the list of targets that a seed selects has
+/// nothing to test, another one generates the plan. It adds a multiple of this offset to the plan's number, so that it
+/// does not repeat one of its own plans.
 pub const SUBSTITUTE_OFFSET: u64 = 1 << 40;
 
-/// Seeds are shuffled within blocks of this size before they are assigned to plan families.
+/// Seeds are shuffled within blocks of this size before they are assigned to plan families, so that a shard that runs
+/// every nth seed still gets all families.
 const SEED_BLOCK_SIZE: u64 = 12;
 
 /// The number of blocks of seeds, starting at seed 1, that are assigned to plan families in order, without shuffling.
@@ -86,6 +89,7 @@ pub struct WeightedRoundRobin {
 }
 
 impl WeightedRoundRobin {
+    /// Builds the schedule for items with these weights. An item is identified by its index in `weights`.
     pub fn new(weights: impl Iterator<Item = usize>) -> Self {
         /// The fixed-point value that stands for the length of one period of the schedule.
         const SCALE: usize = 1 << 24;
@@ -134,8 +138,9 @@ impl Cycle {
 }
 
 impl<'a> Turn<'a> {
-    /// Prepares plan `number` of `family`, which may perform recording runs. If these show that the family cannot test
-    /// anything in this system, the turn goes to long rounds instead.
+    /// Prepares plan `number` of `family`: it decides how the steps are timed, and selects the faults for short rounds.
+    /// This may perform recording runs. If they show that the family cannot test anything in this system, the plan uses
+    /// long rounds instead.
     pub fn new(
         family: Family,
         number: u64,
@@ -149,8 +154,7 @@ impl<'a> Turn<'a> {
         match family {
             Family::UnaimedRounds | Family::Damage => Self { pace: Pace::Unaimed, ..turn },
             Family::LongRounds if !recordings.can_check() => Self { pace: Pace::Timed, ..turn },
-            // Clients that do not pause for a check do not wait for a sweep either, and their data may be wrong until
-            // they finish.
+            // A sweep needs clients that pause for a check. Other clients' data may be wrong until they finish.
             Family::Sweep if !recordings.can_check() => substitute(SUBSTITUTE_OFFSET),
             Family::ShortRounds => match short_rounds::select_batch(recordings, focus, number) {
                 Some(batch) => Self { batch: Some(batch), ..turn },
@@ -171,8 +175,8 @@ impl<'a> Turn<'a> {
 }
 
 impl PlanBuilder<'_> {
-    /// Returns the plan family for a seed, and the number of earlier plans in that family. `subject` is the admin table
-    /// or upgrade that the scenario tests, if any.
+    /// Returns the plan family (generation strategy) for a seed, and the number of earlier plans in that family.
+    /// `subject` is the operator task or upgrade that the scenario tests, if any.
     pub fn select_family(&self, subject: Option<Situation>, focus: &Focus, seed: u64) -> (Family, u64) {
         let sequence = self.family_sequence(subject, focus);
         let turn = turn_index(seed);
@@ -234,7 +238,8 @@ impl PlanBuilder<'_> {
 mod tests {
     use super::*;
 
-    /// Abbreviates a sequence of plan families with one letter each. An open slot becomes a dot.
+    /// Abbreviates a sequence of plan families with one letter each, as the test below expects them. A slot that no
+    /// family occupies becomes a dot.
     fn abbreviate(families: impl IntoIterator<Item = Option<Family>>) -> String {
         let letter = |family| match family {
             None => '.',

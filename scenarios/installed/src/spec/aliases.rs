@@ -12,13 +12,14 @@ use super::{
     settings::SearchPart,
 };
 
-/// A pair of a clearer name and the released name that it stands for, in that order.
+/// Two spellings of a key or value in the system file: the clearer alias, and then the name that earlier releases used
+/// and that plans store.
 pub type Alias = (&'static str, &'static str);
 
-/// The key of `[node.NAME]` that says how much of the client data the node stores.
+/// The key of `[node.NAME]` that says how much of the client data the node stores, with its older name.
 pub const STORES: Alias = ("stores", "holds");
 
-/// The key of `[invariant.NAME]` that says what must be true of the command's output.
+/// The key of `[invariant.NAME]` that says what must be true of the command's output, with its older name.
 pub const PROPERTY: Alias = ("property", "holds");
 
 /// The aliases for step kinds. They are valid in a plan's steps and in the `faults` key.
@@ -27,7 +28,7 @@ pub const STEP_KINDS: &[Alias] = &[("clean-restart", "restart")];
 /// The aliases for the search features in the `without` key.
 const SEARCH_PARTS: &[Alias] = &[("thread-holds", "holds"), ("overlapping-work", "pairs")];
 
-/// Looks up a key under both of its names. Fails if the table uses both.
+/// Returns the value of a TOML key that has two names, under whichever one `table` uses. Fails if it uses both.
 pub fn lookup<'a, 'i>(table: &Fields<'a, 'i>, (alias, released): Alias) -> Result<Option<Spot<'a, 'i>>, PlanError> {
     match (table.spot(alias), table.spot(released)) {
         (Some(_), Some(other)) => Err(other.wrong_value(format!("this is an alias of `{alias}`; remove one of them"))),
@@ -35,7 +36,7 @@ pub fn lookup<'a, 'i>(table: &Fields<'a, 'i>, (alias, released): Alias) -> Resul
     }
 }
 
-/// Returns the released name for `value`, if it is a string that one of `aliases` stands in for.
+/// If the TOML `value` is one of the `aliases`, returns the older name that plans store for it.
 pub fn released_name(value: &Spot<'_, '_>, aliases: &[Alias]) -> Option<&'static str> {
     let name = value.text("").ok()?;
     aliases.iter().find(|(alias, _)| *alias == name).map(|(_, released)| *released)
@@ -102,9 +103,11 @@ mod tests {
 
     use crate::spec::{Installed, SystemFile};
 
+    /// A system file that uses each alias, and has an environment variable with the same name as one.
     const WITH_ALIASES: &str = "[node.db]\ncommand = 'x'\nstores = 'part'\nenv = { stores = 'a' }\n\
                          [invariant.a]\ncommand = 'x'\nproperty = 'never-falls'\n[run]\n\
                          faults = [\"clean-restart\"]\nwithout = [\"thread-holds\", \"overlapping-work\"]\n";
+    /// [`WITH_ALIASES`] as the parser should rewrite it.
     const RELEASED: &str = "[node.db]\ncommand = 'x'\nholds = 'part'\nenv = { stores = 'a' }\n\
                             [invariant.a]\ncommand = 'x'\nholds = 'never-falls'\n[run]\n\
                             faults = [\"restart\"]\nwithout = [\"holds\", \"pairs\"]\n";

@@ -8,13 +8,13 @@ use machine::kernel::failable::Failable;
 
 use super::steps::Action;
 
-/// The name of the fact that says that a program is about to make a system call that Reenact can fail.
+/// The name of the event that a step waits for to catch a program just before a system call that Reenact can fail.
 pub const CALLS_FACT: &str = "calls";
 
-/// The field of the `calls` fact that names the kind of call, such as `sync`.
+/// The field of the `calls` event that names the kind of system call, such as `sync`.
 pub const CALL_FIELD: &str = "call";
 
-/// The field of the `calls` fact that names what the call acts on, such as a file.
+/// The field of the `calls` event that names what the system call acts on, such as a file.
 pub const SUBJECT_FIELD: &str = "of";
 
 /// Returns a bit mask of every kind of system call that Reenact can fail.

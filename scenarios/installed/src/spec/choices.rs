@@ -41,7 +41,8 @@ pub enum ChoiceKind {
 }
 
 impl Choice {
-    /// Formats the choice and its first value as they appear in a failure's cause, such as `db count = 3`.
+    /// Formats the setting and its first value, such as `db count = 3`. Reports use this label to say which of a plan's
+    /// picked values a failure depends on.
     pub fn cause_label(&self) -> String {
         let count = if self.kind == ChoiceKind::Count { " count" } else { "" };
         // Keep the escapes, because `known` entries spell the value as the file does.
@@ -55,8 +56,8 @@ impl Choice {
         self.unquoted_values[0].clone()
     }
 
-    /// For a node's `count`, returns the index of the largest value, or of the smallest if `largest` is false. For any
-    /// other choice, returns 0.
+    /// For a node's list of machine counts, returns the index of the largest value, or of the smallest if `largest` is
+    /// false. For any other list, returns 0.
     pub fn extreme_count_index(&self, largest: bool) -> usize {
         if self.kind != ChoiceKind::Count {
             return 0;
@@ -96,7 +97,8 @@ pub fn read_variables(file: &Fields<'_, '_>) -> Result<Vec<(String, String)>, Pl
     Ok(variables)
 }
 
-/// Returns the choices in a system file, in the order of the text. A key with a single value counts too.
+/// Returns the settings in a system file from which each plan picks one value, in the order of the text: node counts,
+/// `[choices]` variables and the disk model. A setting with a single value counts too.
 ///
 /// Panics if `text` is not a valid system file.
 pub fn find_all(text: &str) -> Vec<Choice> {
@@ -124,7 +126,8 @@ pub fn find_all(text: &str) -> Vec<Choice> {
     parse_toml(text, read).expect("the text is that of a system file")
 }
 
-/// Rewrites the text of a system file so that each choice has a single value. `choose` returns that value's index.
+/// Rewrites the text of a system file so that each list of alternative values is reduced to one. `choose` returns that
+/// value's index.
 pub fn pick_values(text: &str, mut choose: impl FnMut(&Choice) -> usize) -> String {
     replace_choices(text, |choice| choice.values[choose(choice)].clone())
 }
@@ -159,7 +162,7 @@ pub fn alternatives(file: &SystemFile, picked: &SystemFile) -> Vec<(String, Vec<
             .collect();
         let with_value = |value: &String| {
             let text = [&picked.text[..choice.span.start], value, &picked.text[choice.span.end..]].concat();
-            SystemFile::read_text(&text, &picked.directory, false).ok()
+            SystemFile::parse_for_plan(&text, &picked.directory).ok()
         };
         alternatives.push((choice.cause_label(), other_values.into_iter().filter_map(with_value).collect()));
     }
@@ -168,8 +171,8 @@ pub fn alternatives(file: &SystemFile, picked: &SystemFile) -> Vec<(String, Vec<
 
 /// Applies the values that a plan picked to `file`, which may be a newer version of the plan's system file `picked`.
 ///
-/// A choice takes its first value if the plan lacks it, or if `file` does not offer the plan's value. In the second
-/// case, the result also includes a message for the user.
+/// Returns `file` with one value for each list, and messages for the user. A list takes its first value if the plan
+/// lacks the setting, or if `file` does not offer the plan's value. Only the second case produces a message.
 pub fn carry_over(file: &SystemFile, picked: &SystemFile) -> (SystemFile, Vec<String>) {
     let plan_choices = find_all(&picked.text);
     let mut differences = Vec::new();
@@ -187,15 +190,16 @@ pub fn carry_over(file: &SystemFile, picked: &SystemFile) -> (SystemFile, Vec<St
 }
 
 impl SystemFile {
-    /// Returns a copy that keeps the node counts, but resets the other choices: variables become empty, and the disk
-    /// model becomes `ext4`. Plans that differ only in those choices can then share the disk that `once` prepares.
+    /// Returns a copy that keeps the node counts, but resets the other values that plans pick: `[choices]` variables
+    /// become empty, and the disk model becomes `ext4`. Plans that differ only in those values can then share the
+    /// initial disk that a node's `once` command prepares.
     pub fn with_only_counts(&self) -> Self {
         let text = replace_choices(&self.text, |choice| match choice.kind {
             ChoiceKind::Count => choice.values[0].clone(),
             ChoiceKind::Variable => "''".to_owned(),
             ChoiceKind::Disk => "'ext4'".to_owned(),
         });
-        Self::read_text(&text, &self.directory, false).expect("no other key depends on these values")
+        Self::parse_for_plan(&text, &self.directory).expect("no other key depends on these values")
     }
 
     /// Returns a copy in which each choice (a list of values) is reduced to one value. `choose` returns that value's
@@ -205,6 +209,6 @@ impl SystemFile {
         if text == self.text {
             return self.clone();
         }
-        Self::read_text(&text, &self.directory, false).expect("the parser has tried the fewest and most machines")
+        Self::parse_for_plan(&text, &self.directory).expect("the parser has tried the fewest and most machines")
     }
 }

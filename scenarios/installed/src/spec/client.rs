@@ -7,17 +7,19 @@ use super::{
     settings::{Login, StoredData},
 };
 
-/// The default for `timeout` in `[client]`: how long a key operation may take before it is killed.
+/// The default for `timeout` in `[client]`: how long a `write`, `read` or `remove` command may take before it is
+/// killed.
 const DEFAULT_TIMEOUT: Nanos = Nanos::secs(5);
 
-/// The default for `keys` in `[client]`: the number of distinct keys that the clients use.
+/// The default for `keys` in `[client]`: the number of distinct data keys that the clients write and read.
 const DEFAULT_KEY_COUNT: u64 = 80;
 
 /// The default for `every` in `[client]`: the mean time between two operations of one client.
 const DEFAULT_INTERVAL: Nanos = Nanos::millis(200);
 
-/// The `[client]` table. It gives either one shell command for each kind of key operation, or one long-running program
-/// that performs all operations. The default value stands for a system without client machines.
+/// The `[client]` table, which says how to write and read the system's data. It gives either one shell command for each
+/// kind of operation, or one long-running program that performs them all. The default value stands for a system without
+/// client machines.
 #[derive(Clone, Debug, Default)]
 pub struct Client {
     /// The command for a program that performs all operations, instead of `write` and `remove`.
@@ -36,7 +38,7 @@ pub struct Client {
     pub verify: Option<String>,
     /// The number of clients, each on its own machine.
     pub count: u64,
-    /// The number of distinct keys that the clients use.
+    /// The number of distinct data keys, such as `k0`, that the clients write and read.
     pub keys: u64,
     /// The mean time between two operations of a client.
     pub every: Nanos,
@@ -49,10 +51,11 @@ pub struct Client {
     pub are_reads_fresh: bool,
     /// A compare-and-set command, which stores `$VALUE` under `$KEY` if the current value is `$OLD`.
     pub cas: Option<String>,
-    /// The `copies` key: the minimum number of machines that must store each key at the end of a run. It is 0 if the
-    /// key is absent.
+    /// The `copies` setting: the minimum number of machines that must store each data key at the end of a run. It is 0
+    /// if the table does not set it.
     pub replicas_min: u64,
-    /// The maximum size of a written value. It is 0 if the key is absent, and values are then a few bytes long.
+    /// The maximum size of a written value. It is 0 if the table has no `value-size`, and values are then a few bytes
+    /// long.
     pub value_size: Size,
     /// The user, environment variables and image for the client's commands.
     pub login: Login,
@@ -117,8 +120,8 @@ fn read_value_size(client: &Fields<'_, '_>) -> Result<Size, PlanError> {
     if size > Size::kib(64) { Err(spot.wrong_value("the most is 64KiB")) } else { Ok(size) }
 }
 
-/// Parses the client's `copies` key, the minimum number of machines that must store each key. Returns 0 if it is
-/// absent. It is valid only for a sharded system with a `dump` command.
+/// Parses `copies` in `[client]`: the minimum number of machines that must store each data key. Returns 0 if the table
+/// does not set it. It is valid only for a sharded system with a `dump` command.
 fn read_replicas_min(client: &Fields<'_, '_>, nodes: &[Node]) -> Result<u64, PlanError> {
     let Some(spot) = client.spot("copies") else { return Ok(0) };
     let replicas = u64::read(&spot)?;

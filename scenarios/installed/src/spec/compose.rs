@@ -40,9 +40,10 @@ pub fn has_yaml_extension(path: &Path) -> bool {
         .is_some_and(|extension| extension.eq_ignore_ascii_case("yaml") || extension.eq_ignore_ascii_case("yml"))
 }
 
-/// Translates the compose file at `path` into a system file. `directory` is the one that contains it.
+/// Translates the compose file at `path` into a system file. `directory` contains the compose file.
 pub fn load_compose_file(path: &Path, directory: &Path) -> Result<SystemFile, SystemError> {
-    translate(path, directory, Path::new(""), None)
+    let compose_subdirectory = Path::new("");
+    translate(path, directory, compose_subdirectory, None)
 }
 
 /// Loads a system file that refers to a compose file through a `compose` key. Its other keys override those that come
@@ -129,9 +130,10 @@ fn build_tree(project: &Project, compose_subdirectory: &Path, overrides: Option<
 
 /// Keeps the values of compose variables out of `tree`, and so out of plans.
 ///
-/// `redacted` is the same tree, with references in place of those values. Each value in `tree` is replaced by its
-/// counterpart, provided that expanding the references gives the same value back. That fails, for example, if one
-/// variable supplies several arguments of a command. The positions of such values are added to `exposed`.
+/// `redacted` is the same tree, with references to the variables in place of their values. Each value in `tree` is
+/// replaced by its counterpart, provided that expanding the references gives the same value back. That fails, for
+/// example, if one variable supplies several arguments of a command. Such a value stays, and its position is added to
+/// `exposed`.
 fn redact_variables(tree: &mut Node, redacted: &Node, directory: &Path, exposed: &mut Vec<Place>) {
     if let (Value::Map(table), Value::Map(redacted_table)) = (&mut tree.value, &redacted.value) {
         for (key, child) in table {
@@ -159,10 +161,10 @@ fn print_hints(path: &Path, project: &Project, exposed: &[Place]) {
     let mut ignored = project.ignored.clone();
     ignored.extend(dropped_mounts.map(|mount| format!("the mount {}", mount.target)));
 
-    for (what, names) in [("these keys have no effect", &ignored), ("these variables are not set", &project.unset)] {
+    for (problem, names) in [("these keys have no effect", &ignored), ("these variables are not set", &project.unset)] {
         if !names.is_empty() {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            hint(&format!("{}: {what}: {}", path.display(), names.join(", ")));
+            hint(&format!("{}: {problem}: {}", path.display(), names.join(", ")));
         }
     }
     for file in &project.overrides {
@@ -175,8 +177,9 @@ fn print_hints(path: &Path, project: &Project, exposed: &[Place]) {
     }
 }
 
-/// Returns `PROJECT_SERVICE`, the name that Compose v1 gives to the image that it builds for a service. Does so only if
-/// the service sets no `image`, and the host has an image under that name but none under the current default name.
+/// Returns the image name to use if a service's image was built by Compose v1, which names it `PROJECT_SERVICE`.
+/// Returns `None` if the service sets `image`, if the host has an image under the current default name, or if it has
+/// none under the old one.
 fn compose_v1_image_name(service: &Service, project: &str, directory: &Path) -> Option<String> {
     let store = Store::of_user();
     let v1_name = format!("{project}_{}", service.name);
@@ -186,8 +189,8 @@ fn compose_v1_image_name(service: &Service, project: &str, directory: &Path) -> 
     has_only_v1_image.then_some(v1_name)
 }
 
-/// Looks up the image that `tree` names for each service, by its digest if the `[images]` table pins it. The error
-/// lists every image that is unavailable, so that the user can get them all at once.
+/// Returns each service with the image that `tree` names for it. An image is looked up by its digest if the `[images]`
+/// table pins it. The error lists every image that is unavailable, so that the user can get them all at once.
 fn find_images<'a>(
     services: &[&'a Service],
     tree: &Node,
@@ -259,12 +262,14 @@ fn inferred_defaults(project: &Project, images: &[(&Service, Image)], tree: &Nod
     Table::from([("node".to_owned(), Node::new(first_service.written.place.clone(), Value::Map(nodes)))])
 }
 
-/// Whether a compose service is meant to exit, which shows in another service waiting for it to complete.
+/// Whether a compose service is a job that is meant to exit. It counts as one if another service waits for it to
+/// complete.
 fn is_job(service: &Service, project: &Project) -> bool {
     project.services.iter().any(|other| other.depends_on.get(&service.name) == Some(&Condition::Completed))
 }
 
-/// Whether a compose service appears to provide Antithesis test templates, in its image or through a mount.
+/// Whether a compose service appears to provide Antithesis test templates (directories of test commands), in its image
+/// or through a mount.
 fn has_templates(service: &Service, image: &Image) -> bool {
     // In the image, the template directory may be reached through a symlink.
     let resolved = image.tree.resolve(TEMPLATE_DIRECTORY).unwrap_or_else(|| TEMPLATE_DIRECTORY.to_owned());

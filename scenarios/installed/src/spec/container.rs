@@ -28,7 +28,7 @@ harness::closed_list! {
     }
 }
 
-/// The keys that are valid only in a table that also sets `image`.
+/// The keys of `[node.NAME]` and `[client]` that are valid only if the table also sets `image`.
 const IMAGE_ONLY_KEYS: [&str; 10] = [
     "entrypoint",
     "literal-env",
@@ -81,6 +81,7 @@ pub struct Container {
     pub groups: Vec<String>,
     /// The working directory of the commands.
     pub working_directory: Option<String>,
+    /// The volumes, files and directories to mount into the image.
     pub mounts: Vec<Mount>,
     /// The hostname that programs see. It defaults to the machine's name.
     pub hostname: Option<String>,
@@ -109,7 +110,7 @@ pub struct Mount {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MountSource {
     /// A directory that starts out with the image's files at the target path. Machines that use the same volume name
-    /// share it.
+    /// share it. `None` is an anonymous volume.
     Volume(Option<String>),
     /// A file or directory on the host. A relative path starts at the system file's directory.
     Path(PathBuf),
@@ -154,8 +155,8 @@ impl Container {
         Ok(Some(container))
     }
 
-    /// Rejects a `hostname` or an entry of `aliases` that is too long, or that contains invalid characters. `table` is
-    /// the one that they were read from.
+    /// Rejects a `hostname` or an entry of `aliases` that is too long, or that contains invalid characters. The error
+    /// points into `table`, from which they were parsed.
     fn validate_names(&self, table: &Fields<'_, '_>) -> Result<(), PlanError> {
         let invalid = |spot: Spot<'_, '_>, bytes_max: usize| {
             Err(spot.wrong_value(format!("a name has at most {bytes_max} letters, digits, `-`, `_` and `.`")))
@@ -180,8 +181,8 @@ impl Container {
     }
 }
 
-/// Whether a name uses only the characters that are allowed for a machine with an image. Like Compose, this accepts `_`
-/// and `.`, which the names of other machines must not contain.
+/// Whether `name` uses only the characters that are allowed in the hostname of a machine with an image. As in Compose,
+/// these include `_` and `.`, which a machine without an image must not have in its name.
 pub fn is_valid_hostname(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
@@ -214,7 +215,7 @@ pub fn parse_signal(name: &str) -> Option<i32> {
     }
 }
 
-/// Parses a node's `command`, `ready` or `upgrade` key.
+/// Parses a node's `command`, `ready` or `upgrade` key, and returns the command, or `None` if there is none.
 ///
 /// Without an image, the value is a shell command. With an image, there are more forms:
 ///
@@ -241,7 +242,8 @@ pub fn read_command(node: &Fields<'_, '_>, key: &str) -> Result<Option<String>, 
     }
 }
 
-/// Reads a command in an image. A string is returned as it is, and a list of arguments as a JSON array.
+/// Parses a command for a machine with an image. A string is returned as it is, and a list of arguments as a JSON
+/// array.
 fn read_shell_or_exec_form(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
     if spot.items("").is_ok() {
         Ok(serde_json::to_string(&read_scalars(spot)?).expect("a list is plain data"))
@@ -310,7 +312,8 @@ fn read_mount_table(spot: &Spot<'_, '_>) -> Result<Mount, PlanError> {
     Ok(Mount { source, target, is_read_only, mode: mode.map(|mode| mode as u32) })
 }
 
-/// Whether a path is `/`, or lies in `/dev`, `/proc` or `/sys`. Such a path can be neither end of a mount.
+/// Whether a path is `/`, or lies in `/dev`, `/proc` or `/sys`. Such a path can be neither the source nor the target of
+/// a mount.
 fn is_root_or_kernel_path(path: &Path) -> bool {
     path == "/" || ["/dev", "/proc", "/sys"].iter().any(|kernel_path| path.starts_with(kernel_path))
 }

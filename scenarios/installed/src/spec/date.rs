@@ -17,7 +17,7 @@ const SECONDS_PER_DAY: u64 = 24 * SECONDS_PER_HOUR;
 /// The last year that `date` may name. Clocks count nanoseconds in 63 bits, which overflow in 2262.
 const YEAR_MAX: u16 = 2200;
 
-/// The environment variable that overrides the date that [`today`] returns.
+/// The environment variable with which the user can override the date that [`today`] suggests.
 const TODAY_OVERRIDE_VARIABLE: &str = "REENACT_DATE";
 
 /// Lower-case fragments of the errors that TLS libraries print if a certificate may not be valid yet.
@@ -62,8 +62,8 @@ fn parse(text: &str) -> Result<u64, DateError> {
     }
 }
 
-/// Returns a value for the `date` key that stands for today, as TOML. It is 23:00 UTC, or the next full hour if that
-/// has passed, so that certificates that were issued today are valid.
+/// Returns a value for the `date` key in `[run]` that stands for today, as TOML. It is 23:00 UTC, or the next full hour
+/// if that has passed, so that certificates that were issued today are valid. `REENACT_DATE` overrides it.
 pub fn today() -> String {
     if let Ok(date) = std::env::var(TODAY_OVERRIDE_VARIABLE)
         && parse(&date).is_ok()

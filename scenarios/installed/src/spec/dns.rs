@@ -16,7 +16,8 @@ const LABEL_BYTES_MAX: usize = 63;
 /// Whether a plan's machines get a name server, and environment variables with their addresses. This depends on the
 /// plan's kernel version, except that a node with an `srv` key enables both on every version.
 pub fn is_enabled(plan: &Plan<Installed>) -> bool {
-    kernel::has_name_server(&plan.knobs, plan.setup.standalone_test().is_some())
+    let is_standalone_test = plan.setup.standalone_test().is_some();
+    kernel::has_name_server(&plan.knobs, is_standalone_test)
         || plan.setup.nodes.iter().any(|node| !node.srv_records.is_empty())
 }
 

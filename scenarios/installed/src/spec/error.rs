@@ -38,6 +38,7 @@ pub enum SystemError {
     /// A compose file, or the system file translated from it, is invalid, or its images are missing.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Compose(Vec<compose::Error>),
+    /// A container image is missing or cannot be read.
     #[error("{}", describe_image_error(.0, None))]
     Image(Box<images::Error>),
     /// The `[images]` table pins only some of the images. `lines` is the TOML for the others.

@@ -45,8 +45,8 @@ pub fn applicable_faults(system: &SystemFile) -> Vec<StepKind> {
 
 /// Returns the kinds of fault and admin steps that a large campaign is expected to generate for this system.
 ///
-/// `hold`, `sweep`, `failed-call` and passive steps such as `mark` are excluded, because a system may offer no
-/// opportunity for them.
+/// The result omits `hold`, `sweep` and `failed-call`, because a system may offer no opportunity for them. It also
+/// omits the steps that only wait or check, such as `mark`.
 pub fn expected_step_kinds(system: &SystemFile) -> Vec<StepKind> {
     let mut kinds = applicable_faults(system);
     kinds.retain(|kind| system.has_faults && ![StepKind::Hold, StepKind::Sweep, StepKind::FailedCall].contains(kind));

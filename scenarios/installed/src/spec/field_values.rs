@@ -11,13 +11,13 @@ use super::{
     operator::{self, Admin},
 };
 
-/// The values of an assertion fact's `kind` field: the kinds that programs report through the Antithesis SDKs, and
-/// `command` for a command in a test template.
+/// The values of the `kind` field in the events that report an assertion: the kinds that programs report through the
+/// Antithesis SDKs, and `command` for the result of an Antithesis test command.
 const ASSERTION_KINDS: [&str; 6] =
     ["always", "always-or-unreachable", "sometimes", "reachable", "unreachable", "command"];
 
-/// Returns every value that `field` of the fact named `fact` can have in this system, or `None` if the field holds free
-/// text, such as a path or a log line.
+/// Returns every value that `field` of the event named `fact` can have in this system, so that a plan that waits for
+/// any other value can be flagged. Returns `None` if the field holds free text, such as a path or a log line.
 pub fn possible_values(system: &SystemFile, fact: &str, field: &str) -> Option<Vec<String>> {
     let admins = &system.operator.admins;
     let states = &system.operator.states;
@@ -39,7 +39,7 @@ pub fn possible_values(system: &SystemFile, fact: &str, field: &str) -> Option<V
     Some(values.into_iter().map(str::to_owned).collect())
 }
 
-/// Returns the `do` value of each step in an admin table, such as `stop` or `run`.
+/// Returns the `do` value of each step in an `[admin.NAME]` table, such as `stop` or `run`.
 fn action_names(admin: &Admin) -> impl Iterator<Item = &str> {
     admin.steps.iter().map(|step| step.action.name())
 }

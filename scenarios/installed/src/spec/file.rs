@@ -17,8 +17,8 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Whether a command-line argument refers to a system file or compose file, and not to a scenario or a program.
 ///
-/// It does if it has a TOML or YAML extension, even if no such file exists. It also does if it names anything on the
-/// host other than an executable file.
+/// An argument with a TOML or YAML extension qualifies, even if no such file exists. So does any existing path on the
+/// host that is not an executable file.
 pub fn names_system_file(argument: &Path) -> bool {
     let is_toml = argument.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
     is_toml
@@ -71,8 +71,8 @@ fn read_normalized_text(path: &Path) -> Result<String, SystemError> {
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
 }
 
-/// Prints a hint for each `[choices]` variable that a node's `once` command uses but that the node's `env` lacks.
-/// `once` gets only the variables in `env`, so the variable would be empty.
+/// Prints a hint for each `[choices]` variable that would be empty in a node's `once` command, which prepares its
+/// initial disk. That command gets only the variables in the node's `env`.
 fn warn_about_choices_in_once(system: &SystemFile) {
     let defines = |variables: &Variables, name: &str| variables.iter().any(|(defined, _)| defined == name);
 
@@ -92,7 +92,7 @@ fn warn_about_choices_in_once(system: &SystemFile) {
     }
 }
 
-/// Returns the names that follow `$` or `${` in a shell command. It ignores quoting.
+/// Returns the names of the variables that a shell command refers to, as `$NAME` or `${NAME}`. It ignores quoting.
 fn referenced_variables(command: &str) -> impl Iterator<Item = &str> {
     let ends_name = |c: char| !c.is_ascii_alphanumeric() && c != '_';
     command.split('$').skip(1).filter_map(move |rest| rest.trim_start_matches('{').split(ends_name).next())

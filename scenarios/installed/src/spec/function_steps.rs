@@ -8,13 +8,13 @@ use machine::kernel::breakpoints::WATCHES;
 
 use super::steps::Action;
 
-/// The name of the fact that says that a thread entered a watched function.
+/// The name of the event that a step waits for to catch a thread as it enters a function.
 pub const ENTERS: &str = "enters";
 
-/// The name of the fact that says that a thread returned from a watched function.
+/// The name of the event that a step waits for to catch a thread as it returns from a function.
 pub const RETURNS: &str = "returns";
 
-/// The field of the `enters` and `returns` facts that a step sets to a pattern for function names.
+/// The field of the `enters` and `returns` events that a step sets to a pattern for function names.
 pub const FUNCTION: &str = "function";
 
 /// Returns a step's `on` condition and its pattern for function names, if the step waits for a function to be entered

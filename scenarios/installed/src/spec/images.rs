@@ -10,7 +10,8 @@ use images::Store;
 
 use super::{SystemError, SystemFile};
 
-/// The directory in an image that contains its Antithesis test templates.
+/// The directory in an image that contains its Antithesis test templates, each of which is a directory of test
+/// commands.
 pub const TEMPLATE_DIRECTORY: &str = "/opt/antithesis/test/v1";
 
 /// Returns the names of all images that the nodes and the client use, including those to upgrade to.
@@ -19,7 +20,8 @@ pub fn names(system: &SystemFile) -> BTreeSet<&str> {
     logins.flat_map(|login| &login.container).flat_map(|container| &container.images).map(String::as_str).collect()
 }
 
-/// Appends an `[images]` table with the current digest of each image to the system file.
+/// Returns the system file with an `[images]` table appended, which lists the current digest of each image. Plans then
+/// replay with the same images, even if a tag moves.
 ///
 /// If the file already pins all of its images, this only makes sure that they are cached. Pinning just some of them is
 /// an error.

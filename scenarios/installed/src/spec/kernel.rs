@@ -5,8 +5,8 @@
 //! number.
 //!
 //! Release 0.5.0 had no `kernel` key. It enabled two fixes with the `name-server` and `epoll-wakes` knobs, and its
-//! `shrink` could remove just one of them. No version describes such a plan, so either knob, if set, overrides the
-//! version for its fix.
+//! `shrink` could remove one knob but keep the other. No version describes such a plan. So if a plan sets either knob,
+//! that knob decides about its fix, whatever the version.
 
 use harness::{
     Plan,
@@ -77,20 +77,21 @@ pub fn has_name_server(plan_knobs: &Knobs, is_standalone_test: bool) -> bool {
     explicit_value(plan_knobs, knobs::NAME_SERVER).unwrap_or(by_default)
 }
 
-/// Whether the plan's kernel supports long holds (steps that suspend one thread). Another step can then end a hold
-/// early, and a program's watchdog is allowed to make it exit during one.
+/// Whether the plan's kernel version supports suspending a thread for a long time. Another step can then end a `hold`
+/// step early, and a program's watchdog may make it exit during one without failing the run.
 pub fn has_long_holds(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) >= Fix::LongHolds.version()
 }
 
-/// Whether a node's `once` command runs with its clock at the system file's `date`. Up to release 0.5.0, it did so only
-/// in an image.
+/// Whether a node's `once` command, which prepares its initial disk, runs with its clock at the system file's `date`.
+/// Up to release 0.5.0, it did so only in an image.
 pub fn once_has_date(plan_knobs: &Knobs) -> bool {
     is_after_release_0_5_0(plan_knobs)
 }
 
-/// Whether the `overtime` knob lets the steps of a plan that compares states continue past `time`, with any kind of
-/// client. Up to release 0.5.0, it did so only for clients that receive their operations from Reenact.
+/// Whether a plan that compares the output of `survives` invariants may continue past `time`, as its `overtime` knob
+/// allows, with any kind of client. Up to release 0.5.0, that required clients that receive their operations from
+/// Reenact.
 pub fn states_have_overtime(plan_knobs: &Knobs) -> bool {
     is_after_release_0_5_0(plan_knobs)
 }

@@ -1,4 +1,4 @@
-//! The table of all keys in a system file.
+//! The table of all TOML keys that a system file may contain.
 //!
 //! The parser uses it to reject unknown keys, and `reenact list keys` and the manual's reference pages are generated
 //! from it. A new key also needs a row in `obligations/keys`.

@@ -11,8 +11,8 @@ use self::Configuration::{
 };
 use super::settings::SearchPart::{self, Duplicates, EarlyEnds, HotLoads, SlowSyncs, SplitWrites};
 
-/// How the search and the control runs treat one knob. These are the columns of the knob table that `harness` does not
-/// know about.
+/// The columns of the knob table that `harness` does not know about: whether a knob (a setting in a plan) counts as a
+/// fault, and for which systems random plans should set it.
 pub struct Usage {
     /// The knob's key in a plan.
     pub name: &'static str,
@@ -24,15 +24,15 @@ pub struct Usage {
     pub expected_for: &'static [Configuration],
 }
 
-/// A kind of system file for which random plans set a knob.
+/// A kind of system file. The knob table lists these to say for which systems random plans are expected to set a knob.
 #[derive(Clone, Copy)]
 pub enum Configuration {
     /// A test without servers.
     AnyTest,
     /// A test without servers whose threads may be delayed.
     TestWithDelays,
-    /// A system that only gets the operations of its `[workload.operations]` table. No later variant matches such a
-    /// system.
+    /// A system whose data changes only through `[workload.operations]`. Such a system matches none of the variants
+    /// below.
     OnlyOperations,
     /// A system whose plans may start Python scripts by forking, with or without faults.
     Forks,
@@ -46,9 +46,9 @@ pub enum Configuration {
     NodeDelays,
     /// A system with faults that sets `value-size`.
     LongValues,
-    /// A system with faults, and with an admin table that random plans run.
+    /// A system with faults, and with an `[admin.NAME]` table that random plans run.
     Admin,
-    /// A system with faults, a workload table, and an admin table that random plans run.
+    /// A system with faults, a `[workload.KIND]` table, and an `[admin.NAME]` table that random plans run.
     AdminAndWorkloads,
 }
 

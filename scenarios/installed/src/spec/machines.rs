@@ -1,8 +1,8 @@
 //! Numbers the simulated machines of a run, and tracks which nodes currently belong to the system.
 //!
 //! A *node* is a machine that runs one of the system's programs. Nodes are numbered first, in the order of
-//! `SystemFile::nodes`. The client machines follow, and the operator's machine is last. A variable called `host` holds
-//! such a number, and never refers to the real computer.
+//! `SystemFile::nodes`. The client machines follow, and last comes the *operator's machine*, which runs admin commands
+//! and invariants. A variable called `host` holds such a number, and never refers to the real computer.
 
 use std::net::Ipv4Addr;
 
@@ -11,11 +11,11 @@ use harness::{Plan, system::Setup as _};
 use super::{Installed, SystemFile, operator::MACHINE, settings::StoredData, steps::has_check};
 
 /// The simulated machines of a run: their names and indexes, and which nodes are currently members of the system.
-/// Membership changes when a procedure starts a spare machine or removes a node.
+/// Membership changes when an admin procedure starts a spare machine or removes a node.
 pub struct Machines<'a> {
     pub plan: &'a Plan<Installed>,
     pub system: &'a SystemFile,
-    /// The hostname of each machine: nodes, then clients, then the operator.
+    /// The hostname of each machine: nodes, then clients, then the machine that runs admin commands.
     names: Vec<String>,
     /// The IP address of each node, if commands receive the addresses in environment variables.
     pub addresses: Option<Vec<Ipv4Addr>>,
@@ -40,7 +40,8 @@ impl<'a> Machines<'a> {
         Self { plan, system, names, addresses: None, members: member_indexes(&absent), absent }
     }
 
-    /// Returns the hostnames of all machines, in index order: nodes, then clients, then the operator.
+    /// Returns the hostnames of all machines, in index order: nodes, then clients, then the machine that runs admin
+    /// commands.
     pub fn names(&self) -> &[String] {
         &self.names
     }
@@ -66,8 +67,9 @@ impl<'a> Machines<'a> {
         self.client(self.system.client.count as usize)
     }
 
-    /// Whether the run has an operator's machine. It does if the system file has a role, an admin table or an
-    /// invariant. It also does if the plan has a `check` step and no node is called `operator`.
+    /// Whether the run has a separate machine for admin commands and invariants. It does if the system file has a role,
+    /// an `[admin.NAME]` table or an invariant. It also does if the plan has a `check` step and no node is called
+    /// `operator`.
     pub fn has_operator(&self) -> bool {
         self.operator() < self.names.len()
     }

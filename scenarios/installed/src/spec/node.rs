@@ -36,12 +36,12 @@ pub struct Node {
     pub logs: Vec<String>,
     /// Which exits of the program lead to a restart, instead of failing the run.
     pub restart: Restart,
-    /// Whether the machine stays powered off until a procedure starts it.
+    /// Whether the machine stays powered off until an admin procedure starts it.
     pub is_spare: bool,
     /// Whether the node sets `keep-up`, so that random plans inject only network faults on it.
     pub is_kept_up: bool,
-    /// If set, a clean stop works as in Docker: it signals only the main process, and kills all processes when that one
-    /// exits or after this time.
+    /// If set, a clean stop works as in Docker. It signals only the main process, and kills all processes once the main
+    /// one exits or this time has passed.
     pub stop_grace: Option<Nanos>,
     /// Patterns for the files that plans may corrupt.
     pub damage: Vec<String>,
@@ -53,8 +53,8 @@ pub struct Node {
 
 /// Parses all `[node.NAME]` tables. `file` is the top-level table, and `table` is its `node` entry.
 ///
-/// Returns the machines, and the total number that the file requests. The two differ if a `count` is too large: such a
-/// table yields just one machine more than the limit, which is enough for the caller to reject it.
+/// Returns the machines, and the total number that the file requests, for error messages. The two differ if a `count`
+/// is too large: such a table yields just one machine more than the limit, which is enough for the caller to reject it.
 pub fn read_all(file: &Fields<'_, '_>, table: &Spot<'_, '_>) -> Result<(Vec<Node>, u64), PlanError> {
     let mut nodes = Vec::<Node>::new();
     let mut requested = 0_u64;
@@ -84,7 +84,8 @@ pub fn for_standalone_test(test: &Test, table: &Spot<'_, '_>) -> Result<Node, Pl
 /// Parses one `[node.NAME]` table, and expands it into one machine, or into `count` numbered ones.
 fn read_table(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>, PlanError> {
     let name = spot.key;
-    if !is_valid_name(name, fields.spot("image").is_some()) {
+    let has_image = fields.spot("image").is_some();
+    if !is_valid_name(name, has_image) {
         let why = "a machine's name may contain only letters, digits and `-`, and must not begin with `client`";
         return Err(spot.wrong_value(why));
     }

@@ -14,8 +14,8 @@ use super::{SystemFile, faults, operations, operator::Property, steps::StepKind,
 
 pub use super::terms::ObligationKind;
 
-/// Something that a system file declares, and that at least one run must exercise, such as an admin table or a kind of
-/// fault.
+/// Something that a system file declares, such as an admin command or a kind of fault. A pass counts only if at least
+/// one run exercised it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Obligation {
     pub kind: ObligationKind,
@@ -27,28 +27,29 @@ pub struct Obligation {
 }
 
 impl ObligationKind {
-    /// Returns the obligation of this kind for the thing called `name`.
+    /// Returns the obligation (the requirement that some run exercises it) for the thing of this kind called `name`.
     pub fn named(self, name: &str) -> Obligation {
         self.qualified(name, "")
     }
 
-    /// Returns the obligation of this kind for the thing called `name`, narrowed down by a second name, such as a
-    /// function's workload or an invariant's property.
+    /// Returns the obligation (the requirement that some run exercises it) for the thing of this kind called `name`.
+    /// `qualifier` narrows the name down, for example to a function's workload or an invariant's property.
     pub fn qualified(self, name: &str, qualifier: &str) -> Obligation {
         Obligation { kind: self, name: name.to_owned(), qualifier: qualifier.to_owned() }
     }
 }
 
 impl Obligation {
-    /// Returns the term (a kind plus names) that identifies this obligation in a run's evidence. Trailing empty names
-    /// are omitted.
+    /// Returns the term (a kind plus names) under which runs record whether they exercised this part of the system
+    /// file. Trailing empty names are omitted.
     pub fn term(&self) -> Term {
         let names = [self.name.as_str(), self.qualifier.as_str()];
         let used = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         self.kind.with(&names[..used])
     }
 
-    /// Returns the reason to report for this obligation if a run recorded nothing about it.
+    /// Returns the reason that the summary prints if no run exercised this part of the system file, and none recorded a
+    /// more specific reason.
     pub fn default_unmet_reason(&self) -> UnmetReason {
         match self.kind {
             ObligationKind::Workload if self.name == operations::NAME => UnmetReason::NoChange,
@@ -85,10 +86,11 @@ impl Obligation {
     }
 }
 
-/// Returns the obligations that follow from the system file alone.
+/// Returns the obligations of a system file: the things in it that some run must exercise before a pass counts.
 ///
-/// A run adds those that become known only when its programs run: the functions that clients implement, the commands in
-/// test templates, and the combinations of each workload with admin tables and upgrades.
+/// This includes only those that follow from the file alone. A run adds those that become known when its programs run:
+/// the functions that clients implement, the Antithesis test commands, and the combinations of each workload with
+/// operator tasks and upgrades.
 pub fn declared(system: &SystemFile) -> Vec<Obligation> {
     let mut obligations: Vec<Obligation> =
         system.workloads.iter().flat_map(|workload| workload.obligations(system)).collect();

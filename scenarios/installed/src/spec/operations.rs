@@ -21,7 +21,8 @@ pub const NAME: &str = "operations";
 /// The keys that `[workload.operations]` may contain.
 const KEYS: [&str; 8] = ["apply", "generate", "learn", "files", "avoid", "not-atomic", "node", "timeout"];
 
-/// Separates the parts of a compound operation, which `shrink` may remove individually.
+/// Separates the parts of a compound operation, such as `SET a 1 ; SET b 2`. `shrink` may remove the parts
+/// individually.
 const PART_SEPARATOR: &str = " ; ";
 
 /// `shrink` removes items one at a time only from a list of at most this many operations, or from an operation with at
@@ -88,8 +89,8 @@ impl OperationsTable {
         }))
     }
 
-    /// Expands the `files` patterns in `directory`, the system file's directory, and returns the sorted paths relative
-    /// to it. The list is empty if a generator supplies the operations. The error is the first pattern that matches no
+    /// Returns the files that match the `files` patterns, sorted and relative to `directory`, which contains the system
+    /// file. The list is empty if a generator supplies the operations. The error is the first pattern that matches no
     /// file.
     pub fn files(&self, directory: &Path) -> Result<Vec<PathBuf>, &str> {
         let OperationSource::Files(patterns) = &self.source else { return Ok(Vec::new()) };
@@ -123,8 +124,8 @@ impl OperationsTable {
     }
 }
 
-/// Expands one component of a glob in the directory `parent`. As in a shell, a hidden file matches only if the pattern
-/// starts with a dot. A component without `*` is returned whether or not it exists.
+/// Returns the paths in the directory `parent` that match `pattern`, one component of a glob. As in a shell, a hidden
+/// file matches only if the pattern starts with a dot. A component without `*` is returned whether or not it exists.
 fn matching_children(parent: &Path, pattern: &str) -> Vec<PathBuf> {
     if !pattern.contains('*') {
         return vec![parent.join(pattern)];
@@ -173,18 +174,19 @@ impl Field for Lines {
 
     /// If there are several operations, writes each on its own line, so that people can read and edit them.
     fn write(&self, out: &mut String) {
-        let (before, after, end) = if self.0.len() > 1 { ("\n    ", ",", "\n  ]") } else { ("", "", "]") };
+        let (line_prefix, line_suffix, list_end) =
+            if self.0.len() > 1 { ("\n    ", ",", "\n  ]") } else { ("", "", "]") };
         out.push('[');
         for line in &self.0 {
-            out.push_str(before);
+            out.push_str(line_prefix);
             line.write(out);
-            out.push_str(after);
+            out.push_str(line_suffix);
         }
-        out.push_str(end);
+        out.push_str(list_end);
     }
 
-    /// Returns the candidates for shrinking: first the lists without one operation, and then those in which one
-    /// operation lacks one of its parts.
+    /// Returns the smaller lists that `shrink` tries, each with a description: first the lists without one operation,
+    /// and then those in which one operation lacks one of its parts.
     fn simpler(&self) -> Vec<(String, Self)> {
         let operations = &self.0;
         if operations.len() > SHRINK_ITEMS_MAX {

@@ -16,15 +16,15 @@ use super::{
 /// assumed to be slow, and some extra queries skip it.
 pub const DEFAULT_QUERY_INTERVAL: Nanos = Nanos::secs(5);
 
-/// The default for an admin table's `timeout` key, the time after which each of its commands is killed.
+/// The default for `timeout` in `[admin.NAME]`: the time after which each command of that operator task is killed.
 const DEFAULT_ADMIN_TIMEOUT: Nanos = Nanos::secs(30);
 
 /// The hostname of the operator's machine, which runs the commands of roles, admin tables and invariants. Faults never
 /// affect it.
 pub const MACHINE: &str = "operator";
 
-/// A value for a step's `node` that takes the machine from the context. In a procedure, it is the procedure's target.
-/// In a plan, it is the machine of the awaited event or of the earlier step.
+/// A value for a step's `node` that takes the machine from the context. In an admin procedure, it is the machine that
+/// the procedure acts on. In a plan, it is the machine of the awaited event, or of the step that this one follows.
 pub const SAME: &str = "same";
 
 /// The keywords that a procedure step's `node` accepts in addition to the names of machines, node tables and roles.
@@ -37,20 +37,20 @@ pub const BUSIEST_TARGETS: [&str; 2] = ["busiest", "second-busiest"];
 /// The name of the scenario that generates upgrades and rollbacks.
 pub const UPGRADE_SCENARIO: &str = "upgrade-rollback";
 
-/// The parts of a system file that the operator's machine runs: roles, admin tables, invariants and
-/// `[workload.operations]`.
+/// The commands with which Reenact manages and queries a system, as its operator would: roles, `[admin.NAME]` tasks,
+/// invariants and `[workload.operations]`. By default, they run on a separate machine that faults don't affect.
 #[derive(Clone, Debug, Default)]
 pub struct Operator {
     /// The name of each role, such as `leader`, and the command that prints which machine currently has it.
     pub roles: Vec<(String, String)>,
-    /// The admin tables. A procedure can refer only to those before it.
+    /// The operator tasks, in the order of their `[admin.NAME]` tables. A task can refer only to those before it.
     pub admins: Vec<Admin>,
     /// The invariants that are queried periodically during a run. Those with `survives` are in `states`, and appear
     /// here too only if they have further properties.
     pub invariants: Vec<Invariant>,
     /// The invariants with the `survives` property, whose output is compared across faults.
     pub states: Vec<StateInvariant>,
-    /// The `[workload.operations]` table. Its commands also run on the operator's machine.
+    /// The `[workload.operations]` table. Its commands run on the same machine as the admin commands.
     pub operations: Option<operations::OperationsTable>,
 }
 
@@ -122,7 +122,7 @@ pub enum ProcedureAction {
 pub struct Command {
     /// The command line.
     pub text: String,
-    /// Whether the command runs on `$NODE` itself, instead of on the operator's machine.
+    /// Whether the command runs on `$NODE` itself, instead of on the separate machine for admin commands.
     pub is_local: bool,
 }
 
@@ -185,6 +185,7 @@ const PROPERTY_NAMES: [(&str, Property); 5] = [
 ];
 
 impl Property {
+    /// Returns the property's name in the system file, such as `never-falls`.
     pub const fn as_str(self) -> &'static str {
         PROPERTY_NAMES[self as usize].0
     }
@@ -212,7 +213,8 @@ impl Operator {
         // Unlike invariants, the remaining tables can also name a role.
         targets.extend(operator.roles.iter().map(|(name, _)| name.clone()));
 
-        operator.operations = operations::OperationsTable::read(file, &targets, !operator.states.is_empty())?;
+        let has_state = !operator.states.is_empty();
+        operator.operations = operations::OperationsTable::read(file, &targets, has_state)?;
         // An admin table gives its name to a scenario, so it cannot take that of a built-in one.
         for spot in
             named_entries(file, "admin", &["faults", UPGRADE_SCENARIO, harness::plan::vocabulary::HAND_WRITTEN])?
@@ -227,7 +229,8 @@ impl Operator {
         Ok(operator)
     }
 
-    /// Whether the file has a role, an admin table or an invariant, and so needs the operator's machine.
+    /// Whether the file has a role, an `[admin.NAME]` table or an invariant, so that a run needs a separate machine for
+    /// their commands.
     pub fn is_needed(&self) -> bool {
         !(self.roles.is_empty() && self.admins.is_empty() && self.invariants.is_empty() && self.states.is_empty())
     }
@@ -292,7 +295,7 @@ fn named_entries<'a, 'i>(
     Ok(entries)
 }
 
-/// Opens one `[admin.NAME]` or `[invariant.NAME]` entry as a table, and rejects unknown keys. `table` is `admin` or
+/// Returns the keys of one `[admin.NAME]` or `[invariant.NAME]` table, and rejects unknown ones. `table` is `admin` or
 /// `invariant`, and `example` is a sample name for the error if the entry is not a table.
 fn entry_fields<'a, 'i>(spot: &Spot<'a, 'i>, table: &str, example: &str) -> Result<Fields<'a, 'i>, PlanError> {
     let fields = spot
@@ -413,7 +416,8 @@ fn read_procedure_step(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin
     Ok(ProcedureStep { node, action: read_action(&fields, earlier)? })
 }
 
-/// Parses the `name` of a `do = "admin"` step, which must be that of one of the `earlier` admin tables.
+/// Parses a `do = "admin"` step of a procedure, which runs another operator task. Its `name` must refer to one of the
+/// `earlier` `[admin.NAME]` tables.
 fn read_admin_action(fields: &Fields<'_, '_>, earlier: &[Admin]) -> Result<ProcedureAction, PlanError> {
     fields.required::<String>("name", Some("name = \"join\""))?;
     let names: Vec<&str> = earlier.iter().map(|admin| admin.name.as_str()).collect();

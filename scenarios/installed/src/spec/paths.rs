@@ -111,7 +111,8 @@ fn find_program_directory(system: &SystemFile, directory: &Path) -> Result<PathB
     [directory.clone(), directory.join("bin")].into_iter().find(has_used_program).ok_or(ReleaseError::Unused)
 }
 
-/// Returns the text of the system file, and of each small UTF-8 file next to it, which might be a script.
+/// Returns the texts in which a system may name its programs: the system file, and each small UTF-8 file next to it,
+/// which might be a script.
 fn system_and_script_texts(system: &SystemFile) -> Vec<String> {
     let is_small_file =
         |path: &PathBuf| path.metadata().is_ok_and(|file| file.is_file() && file.len() <= SCRIPT_BYTES_MAX);

@@ -13,7 +13,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The maximum number of entries in the system file's directory, not counting nested ones. Each needs its own mount.
+/// The maximum number of top-level entries in the system file's directory that programs see in `/here`. Each needs its
+/// own mount.
 pub const ENTRIES_MAX: usize = 1000;
 
 /// The extensions of the files that Reenact writes for a failure: its plan, and the files with the same stem.
@@ -44,8 +45,9 @@ pub const LISTING_VARIABLE: &str = "REENACT_HERE";
 /// 128 KiB.
 const LISTING_BYTES_MAX: usize = 100_000;
 
-/// Returns the name and value of the environment variable that fixes the visible entries of `directory` for a command's
-/// workers. `system_text` is the text of the system file in it. Returns `None` if the value would be too long.
+/// Returns the name and value of an environment variable that lists the visible entries of `directory`. A command
+/// passes it to its workers, so that they ignore files that appear later. `system_text` is the text of the system file
+/// in that directory. Returns `None` if the value would be too long.
 pub fn listing_for_workers(system_text: &str, directory: &Path) -> Option<(&'static str, String)> {
     let value = serde_json::to_string(&(directory, visible_entries(system_text, directory))).ok()?;
     (value.len() <= LISTING_BYTES_MAX).then_some((LISTING_VARIABLE, value))
@@ -107,17 +109,19 @@ pub fn is_hidden_from_isolated_test(path: &Path) -> bool {
 /// Whether a path in the project is hidden from a test with `surroundings = "shell"`. Python's caches and Reenact's
 /// results are, because they change between a run and its replay.
 pub fn is_hidden_from_shell_test(path: &Path) -> bool {
+    let depth = 3;
     is_python_cache(path)
         || path.ends_with(Path::new(OUTPUT_DIRECTORY).join("reenact"))
-        || is_written_by_reenact(path, 3)
+        || is_written_by_reenact(path, depth)
 }
 
+/// Whether a path is a cache directory of Python or one of its tools, such as `__pycache__`.
 fn is_python_cache(path: &Path) -> bool {
     PYTHON_CACHES.iter().any(|name| path.ends_with(name))
 }
 
-/// Whether Reenact wrote a file, or everything in a non-empty directory. It looks at most `depth` levels down, and
-/// never counts `target` itself.
+/// Whether `path` is a file that Reenact wrote, or a non-empty directory that contains only such files. This looks at
+/// most `depth` levels down. `target` itself never qualifies.
 fn is_written_by_reenact(path: &Path, depth: u32) -> bool {
     // A file can vanish after it was listed, as a temporary one does when it is renamed into place.
     let Ok(metadata) = path.symlink_metadata() else { return true };
@@ -143,8 +147,9 @@ pub fn mark_results_directory(out: &Path) -> io::Result<()> {
     fs::write(out.join(RESULTS_MARKER), "")
 }
 
-/// Whether a directory contains the `.reenact` marker and nothing but Reenact's output. A directory other than `target`
-/// also qualifies if it contains only such directories, at most `depth` levels down.
+/// Whether a directory was created for a command's results, so that tests must not see it. It must contain the
+/// `.reenact` marker and nothing but Reenact's output. A directory other than `target` also qualifies if it contains
+/// only such directories, at most `depth` levels down.
 fn is_marked_for_results(directory: &Path, depth: u32) -> bool {
     if directory.join(RESULTS_MARKER).exists() {
         return entries(directory).all(|path| is_result(&path) || is_auxiliary_output(&path));
@@ -170,10 +175,10 @@ fn has_only_results(directory: &Path, depth: u32) -> bool {
 
 /// Whether a file is a plan, or a report or other file that Reenact saves next to a plan under the same stem.
 fn is_result(path: &Path) -> bool {
-    if path.extension().is_none_or(|extension| RESULT_EXTENSIONS.iter().all(|known| extension != *known)) {
+    if !path.extension().is_some_and(|extension| RESULT_EXTENSIONS.iter().any(|known| extension == *known)) {
         return false;
     }
-    // A saved plan starts with a comment that describes its failure.
+    // A saved plan starts with a comment that describes its failure, so its first key may come late.
     let plan = read_head(&path.with_extension("toml"), 1 << 16);
     plan.lines().find(|line| !line.is_empty() && !line.starts_with('#')) == Some("reenact = 1")
 }

@@ -41,13 +41,14 @@ impl SystemFile {
     /// Parses the text of a system file that the user wrote, and checks that it can produce random plans with both the
     /// smallest and the largest value of each `count` list. `directory` is the one that contains the file.
     pub fn parse(text: &str, directory: &str) -> Result<Self, PlanError> {
-        let system = Self::read_text(text, directory, true)?;
+        let generates_plans = true;
+        let system = Self::read_text(text, directory, generates_plans)?;
 
         // With the fewest machines, a procedure may name one that doesn't exist. With the most, there may be too many.
         for largest in [false, true] {
             let variant = choices::pick_values(&system.text, |choice| choice.extreme_count_index(largest));
             if variant != system.text
-                && let Err(error) = Self::read_text(&variant, directory, false)
+                && let Err(error) = Self::parse_for_plan(&variant, directory)
             {
                 // The error's position is in the rewritten text, so point to the start of the file instead.
                 let problem = Problem::Conflict(format!("with another value of `count`, {}", error.problem));
@@ -57,14 +58,20 @@ impl SystemFile {
         Ok(system)
     }
 
+    /// Parses the copy of a system file that a plan embeds. The plan already has its steps, so unlike [`Self::parse`],
+    /// this does not check that the file can produce random plans.
+    pub fn parse_for_plan(text: &str, directory: &str) -> Result<Self, PlanError> {
+        let generates_plans = false;
+        Self::read_text(text, directory, generates_plans)
+    }
+
     /// Parses the text of a system file, using the first value of each list of choices.
     ///
-    /// If `generates_plans` is true, the `[run]` table must also allow random plans to do something. Pass false for the
-    /// file that a plan embeds, because that plan already has its steps.
+    /// If `generates_plans` is true, the `[run]` table must also allow random plans to do something.
     ///
     /// The result's `text` may differ from the argument: aliases become released names, and a test with
     /// `surroundings = "shell"` gains a `[shell]` table that records the current environment.
-    pub fn read_text(text: &str, directory: &str, generates_plans: bool) -> Result<Self, PlanError> {
+    fn read_text(text: &str, directory: &str, generates_plans: bool) -> Result<Self, PlanError> {
         // The shell would treat a carriage return as part of a word.
         let text = &text.replace("\r\n", "\n");
         let system = parse_toml(text, |file| {
@@ -82,8 +89,8 @@ impl SystemFile {
         }
     }
 
-    /// Guesses whether a text is meant as a system file, and not as a plan, without parsing it. It is if some line
-    /// starts with `[node` or `[test]`, and none starts with `reenact`.
+    /// Guesses whether a text is a system file rather than a plan, without parsing it. Returns true if some line starts
+    /// with `[node` or `[test]`, and none starts with `reenact`.
     pub fn looks_like_system_file(text: &str) -> bool {
         let has_line_starting_with = |prefix: &str| {
             text.lines().any(|line| line.trim_start_matches('\u{feff}').trim_start().starts_with(prefix))
@@ -150,11 +157,12 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
     let run_key = |key| run_table.as_ref().and_then(|run| run.spot(key));
 
     let workload_tables = workloads::read(file)?;
-    // `[workload.operations]` runs on the operator's machine, so it needs no client machine.
+    // `[workload.operations]` runs on the machine for admin commands, so it needs no client machine.
     let needs_client_machine = workloads::table_names(file)?.iter().any(|name| name != operations::NAME)
         || (test.is_some() && !is_standalone_test);
+    let has_workloads = needs_client_machine || file.spot("workload").is_some();
     let client = match &client_table {
-        Some(fields) => client::read(fields, &nodes, needs_client_machine || file.spot("workload").is_some())?,
+        Some(fields) => client::read(fields, &nodes, has_workloads)?,
         None if needs_client_machine => Client::implied(),
         None => Client::default(),
     };

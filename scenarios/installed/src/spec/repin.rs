@@ -59,7 +59,7 @@ pub fn to_current(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Pat
         }
     }
 
-    let system = SystemFile::read_text(&text, &system.directory, false).map_err(SystemError::after_edit)?;
+    let system = SystemFile::parse_for_plan(&text, &system.directory).map_err(SystemError::after_edit)?;
     if !has_paths && (path.is_some() || upgrade.is_some()) {
         return paths::append_table(&system, path, upgrade);
     }

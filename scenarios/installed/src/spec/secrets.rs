@@ -56,7 +56,7 @@ pub fn revealed(system: &SystemFile) -> Result<SystemFile, SystemError> {
     if text == system.text {
         return Ok(system.clone());
     }
-    SystemFile::read_text(&text, &system.directory, false)
+    SystemFile::parse_for_plan(&text, &system.directory)
         .map_err(|error| SystemError::InvalidWithVariables(Box::new(error.problem)))
 }
 
@@ -100,7 +100,7 @@ pub fn reveal_operations(plan: &mut Plan<Installed>) {
 }
 
 /// Replaces each reference to a compose variable in `text` with `*`, which is also what a fingerprint shows in place of
-/// a secret.
+/// a secret. Texts can then be compared regardless of the variables' values.
 pub fn references_to_wildcards(text: &str, directory: &Path) -> String {
     let mut pattern = text.to_owned();
     for reference in find_references(text, directory) {
@@ -110,7 +110,8 @@ pub fn references_to_wildcards(text: &str, directory: &Path) -> String {
 }
 
 /// Returns the name and the recorded hash of each compose variable that `text` refers to, provided that the variable is
-/// set and its value still matches that hash.
+/// set and its value still matches that hash. A later pass counts as a fix only if it ran with the same values as the
+/// failure.
 ///
 /// Secrets are skipped, because they are not settings: each member of a team may have a different one.
 pub fn unchanged_setting_hashes(text: &str, directory: &Path) -> Vec<(String, String)> {

@@ -42,7 +42,8 @@ harness::closed_list! {
         Flapping = "flapping",
         /// A run may end before `time`, once its steps and faults are over.
         EarlyEnds = "early-ends",
-        /// Short plans work through the crash points: they crash a machine right after each kind of file operation.
+        /// Plans with short rounds work through the crash points: they crash a machine right after each kind of file
+        /// operation.
         CrashPoints = "crash-points",
         /// An activity, such as an admin command, starts while a thread that does other work is suspended at a file
         /// operation.

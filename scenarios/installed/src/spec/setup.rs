@@ -23,14 +23,15 @@ impl Setup for SystemFile {
         let directory: String = plan.optional("folder")?.unwrap_or_else(|| ".".to_owned());
         let text: String = plan.required("system", None)?;
         let spot = plan.spot("system").expect("it was just read");
-        Self::read_text(&text, &directory, false).map_err(|error| {
+        Self::parse_for_plan(&text, &directory).map_err(|error| {
             let place = error.place;
             let problem = error.problem;
             spot.error(Problem::Conflict(format!("the system file in this plan, {place}: {problem}")))
         })
     }
 
-    /// Returns one scenario for each admin table that random plans run, and `upgrade-rollback` if a node can upgrade.
+    /// Returns the scenarios that this file adds to `faults`: one for each `[admin.NAME]` table that random plans run,
+    /// and `upgrade-rollback` if a node can upgrade.
     fn scenarios(&self) -> Vec<String> {
         let admins = self.operator.admins.iter().filter(|admin| admin.is_in_random_plans);
         let mut scenarios: Vec<String> = admins.map(|admin| admin.name.clone()).collect();
@@ -40,6 +41,7 @@ impl Setup for SystemFile {
         scenarios
     }
 
+    /// Rejects a plan whose steps name a machine, role, table or call that does not exist.
     fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
         if let Some(step) = steps.first()
             && self.standalone_test().is_some()
@@ -98,9 +100,11 @@ impl Setup for SystemFile {
     }
 
     fn with_choices_of(&self, other: &Self) -> Self {
-        choices::carry_over(self, other).0
+        let (system, _differences) = choices::carry_over(self, other);
+        system
     }
 
+    /// Writes the TOML value for the plan's key `folder` or `system`. It writes nothing for the default directory.
     fn write(&self, key: &str, out: &mut String) {
         match key {
             "folder" if self.directory != "." => quote(&self.directory, out),
@@ -120,8 +124,9 @@ impl Setup for SystemFile {
         self.nodes().into_iter().chain(self.client_names()).collect()
     }
 
-    /// Returns the system file's text, which already covers the digests of the images and the hashes of compose
-    /// variables. The `[shell]` table is left out, because the shards of a campaign run in different shells.
+    /// Returns the text by which a campaign recognises its system file. It already covers the digests of the images and
+    /// the hashes of compose variables. The `[shell]` table is left out, because the shards of a campaign run in
+    /// different shells.
     fn identity(&self) -> String {
         test::without_shell_table(&self.text)
     }

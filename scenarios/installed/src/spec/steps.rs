@@ -343,13 +343,14 @@ impl Action {
         }
     }
 
-    /// Returns the kind of this step as an enum. `kind` returns the same as a string.
+    /// Returns the kind of this step as an enum. The `kind` method returns it as a string.
     pub fn step_kind(&self) -> StepKind {
         *StepKind::ALL.iter().find(|kind| kind.as_str() == self.kind()).expect("each action has its kind")
     }
 
     /// Returns a copy of this fault or admin step that targets `machine` by name, instead of through a role or a
-    /// keyword such as `busiest`. Other steps, and an `admin` step without a `node`, are returned unchanged.
+    /// keyword such as `busiest`. Reports use it to show which machine a step hit. Other steps, and an `admin` step
+    /// without a `node`, are returned unchanged.
     pub fn aimed_at(&self, machine: &str) -> Self {
         use Action::*;
         let mut action = self.clone();

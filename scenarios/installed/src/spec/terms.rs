@@ -5,14 +5,14 @@
 //! template, in which `{0}` stands for the first name, and so on.
 //!
 //! Plans and corpora store terms, so a kind must never change. A template may be reworded, but its released text must
-//! then move to `released`, because `--json` keeps using it.
+//! then move to the `released` module, because `--json` keeps using it.
 
 mod released;
 
 use harness::evidence::Term;
 
-/// Defines one enum for each table of terms, and collects all rows in `TEMPLATES`. A row has the variant, the kind
-/// under which its terms are stored, and the template for their text.
+/// Defines the terms in which runs record what they tested. Each table becomes an enum, and `TEMPLATES` collects all
+/// rows. A row has the variant, the kind under which its terms are stored, and the template for their text.
 macro_rules! terms {
     ($($(#[$doc:meta])* $table:ident { $($(#[$row_doc:meta])* $variant:ident $kind:literal $template:literal,)* })*) => {
         $(
@@ -51,8 +51,8 @@ terms! {
     ObligationKind {
         /// The workload's checker checked at least one result.
         Workload "workload" "the workload `{0}`",
-        /// A workload's function, or a key operation, kept working after the trial (the fault-free first phase of a
-        /// run).
+        /// A workload's function, or a client's `write`, `read` or `remove`, kept working after the fault-free first
+        /// phase of a run.
         Function "function" "the function `{0}` of `{1}`",
         /// In the lease workload, an `acquire` found the lease already taken.
         Exclusion "exclusion" "the exclusion in the workload `{0}`",
@@ -68,8 +68,8 @@ terms! {
         ReplicaCount "copy-count" "`copies = {0}`",
         /// The client's `verify` command ran and gave a verdict.
         Verify "verify" "`verify`",
-        /// A client with its own checks, `verify`, or a test template's singleton driver was active after the first
-        /// fault.
+        /// A client with its own checks, `verify`, or the singleton driver of an Antithesis test template was active
+        /// after the first fault.
         CheckUnderFaults "test" "the test under faults",
         /// The user's test command in `[test]` exited.
         OwnTest "own-test" "the test",
@@ -306,13 +306,14 @@ terms! {
     }
 }
 
-/// Formats a term from the evidence as English text for the user. Returns `None` if its kind is unknown.
+/// Formats a term as English text for the user. A term names something that a run exercised or could not check. Returns
+/// `None` if its kind is unknown.
 pub fn describe(term: &Term) -> Option<String> {
     fill_template(TEMPLATES, term)
 }
 
-/// Formats a term from the evidence in its released wording, which must stay stable because `--json` uses it as a key.
-/// Returns `None` if its kind is unknown.
+/// Formats a term, which names something that a run exercised or could not check, in the wording of earlier releases.
+/// That wording must stay stable, because `--json` uses it as a key. Returns `None` if the term's kind is unknown.
 pub fn describe_as_released(term: &Term) -> Option<String> {
     fill_template(released::TEMPLATES, term).or_else(|| describe(term))
 }

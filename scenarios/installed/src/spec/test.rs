@@ -33,8 +33,8 @@ pub const PROJECT: &str = "PROJECT";
 
 /// The `[test]` key that makes `known` entries follow the matching rules of release 0.5.0.
 ///
-/// `reenact test` sets it when it adds a `[test]` table to a system file that has `known` entries. That table always
-/// has `surroundings`, so nothing else would show that the entries may have been written for that release.
+/// `reenact test` sets it when it adds a `[test]` table to a system file that has `known` entries. Normally, a missing
+/// `surroundings` key shows that a file may have been written for that release, but the added table always has one.
 pub const OLD_KNOWN_RULES: &str = "old-known-rules";
 
 /// The default for a test's `timeout`. It exceeds the ten minutes after which Go aborts a test and prints its stacks.
@@ -77,8 +77,8 @@ pub struct Test {
     pub shell: Option<Shell>,
     /// A pattern for the test's JUnit XML or TAP reports, or `-` if it prints TAP to its output.
     pub results: Option<String>,
-    /// Fingerprints of failures to ignore. The baseline, a comparison with an unsimulated run, showed that they are not
-    /// the test's fault.
+    /// Fingerprints of failures to ignore. A comparison with an unsimulated run showed that they are not the test's
+    /// fault.
     pub baseline_differences: Vec<String>,
     /// Whether `known` entries follow the rules of release 0.5.0, and so also match the short name of a test case, or a
     /// prefix of its name.
@@ -137,8 +137,8 @@ impl Test {
             return Err(spot.wrong_value("`results` must name a report, or be `-` for TAP in the output"));
         }
 
-        let shell = file.spot(shell::TABLE_NAME).map(|spot| Shell::read(&spot)).transpose()?;
-        let shell = shell.filter(|_| mode == EnvironmentMode::Shell);
+        let recorded_shell = file.spot(shell::TABLE_NAME).map(|spot| Shell::read(&spot)).transpose()?;
+        let shell = if mode == EnvironmentMode::Shell { recorded_shell } else { None };
         let directory = directory.or_else(|| shell.as_ref().map(|shell| shell.directory.clone()));
         let baseline_differences = read_baseline_differences(file)?;
         let env = read_env(&table)?;
@@ -170,7 +170,8 @@ impl Test {
     }
 }
 
-/// Returns the words of the `command` key in `[test]` if it is a list. Returns none if it is a string, or is absent.
+/// Returns the program and arguments of the `command` key in `[test]` if it is a list. The result is empty if the key
+/// is a string, or is absent.
 fn read_command_words(table: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> {
     match table.spot("command") {
         Some(spot) if spot.text("").is_err() => spot.items("a command")?.map(|word| String::read(&word)).collect(),
@@ -178,8 +179,8 @@ fn read_command_words(table: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> 
     }
 }
 
-/// Parses the optional `surroundings` key in `[test]`. Without it, the test is isolated. It also keeps the behaviour of
-/// release 0.5.0, unless the table has a `results` key.
+/// Parses the optional `surroundings` key in `[test]`, which selects the test's environment. Without the key, the test
+/// is isolated. If the table has no `results` key either, the test also keeps the behaviour of release 0.5.0.
 fn read_environment_mode(spot: Option<Spot<'_, '_>>, has_results: bool) -> Result<EnvironmentMode, PlanError> {
     let Some(spot) = spot else {
         return Ok(if has_results { EnvironmentMode::Isolated } else { EnvironmentMode::Released });
@@ -212,8 +213,8 @@ fn reject_keys_requiring_nodes(file: &Fields<'_, '_>) -> Result<(), PlanError> {
     }
 }
 
-/// Parses the entries of the `known` key, which match failures that the user accepts. If `test` shows that they may
-/// have been written for release 0.5.0, they also match what they matched in that release.
+/// Parses the entries of the `known` key, which match failures that the user accepts. If `test` follows the rules of
+/// release 0.5.0, the entries also match what they did in that release, such as a prefix of a test case's name.
 pub fn parse_known_entries(test: Option<&Test>, entries: &[String]) -> Vec<KnownEntry> {
     let entries = entries.iter().map(|text| KnownEntry::parse(text));
     let Some(test) = test.filter(|test| test.has_old_known_rules) else { return entries.collect() };

@@ -19,7 +19,7 @@ const CLIENTS_MAX: u64 = 32;
 /// The key with which a queue guarantees not to deliver a message again after its acknowledgement.
 const NO_REDELIVERY: &str = "no-redelivery";
 
-/// An alias of the queue's `no-redelivery` key.
+/// The older name of the queue's `no-redelivery` key, which is still accepted.
 const ONCE: &str = "once";
 
 /// One `[workload.KIND]` table: how to call the workload's functions, how often, and what the system guarantees.
@@ -43,19 +43,33 @@ pub struct WorkloadTable {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Function {
+    /// Runs one transaction of reads and appends.
     Transact,
+    /// Appends a value to a log.
     Append,
+    /// Reads the entries of a log after a given position.
     Follow,
+    /// Puts a message into a queue.
     Put,
+    /// Takes a message from a queue.
     Take,
+    /// Confirms that a message from a queue was processed.
     Acknowledge,
+    /// Adds an element to a set, or an amount to a counter.
     Add,
+    /// Reads a set's elements, a counter's total, or a bank's balances.
     Read,
+    /// Moves an amount between two accounts of a bank.
     Transfer,
+    /// Tries to take a lease.
     Acquire,
+    /// Tries to extend a lease.
     Renew,
+    /// Gives up a lease.
     Release,
+    /// Submits a job.
     Submit,
+    /// Lists the jobs that were done.
     Completed,
 }
 
@@ -69,6 +83,7 @@ impl Function {
             Kind::Bank => &[Self::Transfer, Self::Read],
             Kind::Lease => &[Self::Acquire, Self::Renew, Self::Release],
             Kind::Jobs => &[Self::Submit, Self::Completed],
+            // Sets and counters.
             _ => &[Self::Add, Self::Read],
         }
     }
@@ -216,7 +231,8 @@ fn read_table(kind: Kind, spot: &Spot<'_, '_>) -> Result<WorkloadTable, PlanErro
     validate_keys(kind, &fields)?;
 
     let command: Option<String> = fields.optional("command")?;
-    let commands = read_function_commands(kind, &fields, command.is_some())?;
+    let has_program = command.is_some();
+    let commands = read_function_commands(kind, &fields, has_program)?;
     let guarantees = read_guarantees(kind, &fields)?;
 
     let every = fields.optional("every")?.unwrap_or(match kind {

@@ -5,6 +5,7 @@ use harness::plan::{Nanos, Node, On};
 use super::{LongRounds, Pace, Round};
 use crate::{
     search::{
+        NANOS_PER_MILLI,
         builder::CRASHES,
         round_options::{Aftermath, Condition},
     },
@@ -24,15 +25,15 @@ impl LongRounds<'_, '_> {
             (_, Pace::Waiting) => 4,
             (_, Pace::Timed | Pace::Unaimed) => 2,
         };
-        let lasting = Nanos::millis((age.0 + self.units(units_after_age).0) / 1_000_000 + 1);
+        let lasting = Nanos::millis((age.0 + self.units(units_after_age).0) / NANOS_PER_MILLI + 1);
         let node = round.condition_target.clone();
 
         match round.options.condition {
             Condition::Healthy => {
                 self.chain.then(Action::Mark {});
             }
-            Condition::Isolated(how) => {
-                self.chain.then(Action::Isolate { node, lasting, how });
+            Condition::Isolated(isolation) => {
+                self.chain.then(Action::Isolate { node, lasting, how: isolation });
             }
             Condition::Fault(kind) if LINK_FAULTS.contains(&kind) => {
                 let actions = self.chain.builder.faults_on_all_links(kind, &round.main_node, lasting);
@@ -54,8 +55,8 @@ impl LongRounds<'_, '_> {
         }
     }
 
-    /// Crashes at least two machines one after another, so that each misses different writes. Each stays down for a
-    /// random time of up to `down_max`, so they return in any order.
+    /// Adds steps that crash at least two machines one after another, so that each misses different writes. Each stays
+    /// down for a random time of up to `down_max`, so they return in any order.
     fn crash_several_machines(&mut self, down_max: Nanos) {
         let kinds = self.chain.builder.allowed_among(&CRASHES);
         let mut nodes = self.chain.builder.faultable_nodes();
@@ -73,13 +74,14 @@ impl LongRounds<'_, '_> {
         }
     }
 
-    /// Briefly takes one to three leaders out of the cluster, one after another. Then takes out the next leader for the
-    /// time `lasting`.
+    /// Adds steps that briefly take one to three leaders out of the cluster, one after another, and then take out the
+    /// next leader for the time `lasting`.
     fn force_leader_changes(&mut self, lasting: Nanos) {
         let count = self.chain.builder.stream.range(1..=3);
         for _ in 0..count {
             if self.pace == Pace::Waiting {
-                self.chain.rotation_phase(false);
+                let is_last = false;
+                self.chain.rotation_phase(is_last);
             } else {
                 self.take_out_leader(self.unit);
                 self.chain.delay(self.unit);
@@ -89,16 +91,17 @@ impl LongRounds<'_, '_> {
         self.take_out_leader(lasting);
     }
 
-    /// Isolates, crashes or pauses the presumed leader for the time `lasting`.
+    /// Adds a step that isolates, crashes or pauses the presumed leader for the time `lasting`. If the system file
+    /// allows none of these, the step does nothing.
     fn take_out_leader(&mut self, lasting: Nanos) {
         let leader = self.chain.builder.pick_leader();
         let outage = self.chain.builder.pick_outage(leader, lasting);
         self.chain.then(outage.unwrap_or(Action::Mark {}));
     }
 
-    /// Upgrades or rolls back machines one at a time, in random order, until the cluster is in the condition `goal`:
-    /// mixed releases, upgraded or rolled back. If there is nothing to roll back yet, this upgrades some machines
-    /// first.
+    /// Adds steps that upgrade or roll back machines one at a time, in random order, until the cluster is in the
+    /// condition `goal`: mixed releases, upgraded or rolled back. If there is nothing to roll back yet, they upgrade
+    /// some machines first.
     pub(super) fn change_releases(&mut self, goal: Condition) {
         if goal == Condition::RolledBack && self.upgraded.is_empty() {
             let first_goal = self.chain.builder.pick(&[Condition::MixedReleases, Condition::Upgraded]);

@@ -10,6 +10,7 @@ use super::{LongRounds, Pace, Round};
 use crate::{
     facts::{FILE_WRITTEN, MESSAGE_RECEIVED, MESSAGE_SENT},
     search::{
+        NANOS_PER_MILLI,
         builder::CRASHES,
         log_uniform,
         round_options::{Activity, FaultScope, FaultTiming, Onset},
@@ -29,14 +30,15 @@ use crate::{
 /// fault should affect all machines adds this many independent holds instead.
 const HOLDS_FOR_ALL_MACHINES: usize = 5;
 
-/// The fault of a long round waits at most for this occurrence of its event, unless the event is a network message.
+/// The fault of a long round waits for a random occurrence of its event, such as the third file sync. This is the
+/// latest one that it can pick, unless the event is a network message.
 const NTH_EVENT_MAX: u64 = 8;
 
-/// The fault of a long round waits at most for this many network messages. The limit is higher than for other events,
-/// because programs send more messages than they perform file operations.
+/// The fault of a long round can wait for the nth network message, and this is the largest n. It is higher than for
+/// other events, because programs send more messages than they perform file operations.
 const NTH_MESSAGE_MAX: u64 = 16;
 
-/// The kinds of system calls that the fault of a long round waits for if no recording run provides a specific call.
+/// The kinds of system calls that the fault of a long round can wait for if no recording run observed a specific call.
 const FALLBACK_CALLS: [Failable; 3] = [Failable::Write, Failable::Sync, Failable::Open];
 
 /// The shortest time for which the fault of a long round suspends a thread.
@@ -44,6 +46,7 @@ const HOLD_TIME_MIN: Nanos = Nanos::millis(10);
 
 /// A kind of event that a fault can wait for, before the plan picks one of its occurrences.
 struct AwaitableEvent {
+    /// The event, as a step's `on` clause.
     on: On,
     /// The latest occurrence of the event that the fault may wait for.
     nth_max: u64,
@@ -79,8 +82,10 @@ impl LongRounds<'_, '_> {
         steps[0]
     }
 
-    /// Returns the kind of event that a fault of this `kind` will wait for. That is `wanted`, unless the fault cannot
-    /// use it: a hold needs some event, and a failed call needs a call. Without failed calls, no step waits for one.
+    /// Returns the kind of event that a fault of this `kind` will wait for, which is `wanted` if possible.
+    ///
+    /// A `hold` step needs some event, to know which thread to suspend, and a `failed-call` step needs a system call.
+    /// If the system file allows no failed calls, a file write replaces the system call.
     fn feasible_timing(&self, kind: StepKind, wanted: FaultTiming) -> FaultTiming {
         match (kind, wanted) {
             (StepKind::Hold, FaultTiming::Time) => FaultTiming::FileOperation,
@@ -93,7 +98,7 @@ impl LongRounds<'_, '_> {
     /// Picks how long the fault of a long round lasts, or how long a crashed machine stays down.
     fn pick_fault_duration(&mut self, kind: StepKind) -> Nanos {
         if kind == StepKind::Hold {
-            // The longest holds outlast most background jobs.
+            // The longest of these times outlast most background jobs.
             self.time_between(HOLD_TIME_MIN, self.units(2))
         } else if CRASHES.contains(&kind) && self.chain.builder.stream.ratio(2, 3) {
             self.chain.builder.short_outage()
@@ -132,11 +137,11 @@ impl LongRounds<'_, '_> {
         }
     }
 
-    /// Suspends a thread on the round's main machine at a file operation or a function after the step numbered `start`,
-    /// so that the round's activity can start in the middle of that thread's work.
+    /// Adds steps that suspend a thread on the round's main machine, so that the round's activity can start in the
+    /// middle of that thread's work. They wait for a file operation or a function after the step numbered `start`.
     ///
-    /// Returns the number of the `hold` step. If the system file allows no holds, this only waits for the event, and
-    /// returns the number of that step.
+    /// Returns the number of the `hold` step. If the system file does not allow `hold`, the plan only waits for the
+    /// event, and this returns the number of the waiting step.
     pub(super) fn hold_thread_for_onset(&mut self, round: &Round, start: u64) -> u64 {
         let onset = round.options.onset;
         let situation = if onset != Onset::HeldInReturn {
@@ -170,8 +175,8 @@ impl LongRounds<'_, '_> {
         hold
     }
 
-    /// Crashes a machine while the system recovers from the fault in the step numbered `fault_step`. If that fault
-    /// suspends a thread, this crashes the thread's machine after a random delay.
+    /// Adds steps that crash a machine while the system recovers from the fault in the step numbered `fault_step`. If
+    /// that fault suspends a thread, they crash the thread's machine after a random delay.
     pub(super) fn add_second_crash(&mut self, round: &Round, fault_step: u64) {
         const TIMINGS: [FaultTiming; 4] =
             [FaultTiming::Time, FaultTiming::FileOperation, FaultTiming::Write, FaultTiming::MessageSent];
@@ -200,8 +205,9 @@ impl LongRounds<'_, '_> {
         builder.fault_action(kind, node, down)
     }
 
-    /// Adds a step for a fault to follow, and returns its number. After the step numbered `start`, it waits for a
-    /// random delay, or for an event of the kind `timing` that is typical of `activity`.
+    /// Adds a step that decides when a fault is injected, and returns its number for the fault to follow. After the
+    /// step numbered `start`, the new step waits for a random delay, or for an event of the kind `timing` that is
+    /// typical of `activity`.
     fn add_wait_step(&mut self, timing: FaultTiming, activity: Activity, start: u64) -> u64 {
         let situation = self.pick_recorded_situation(activity);
         match self.pick_event(timing, situation) {
@@ -216,9 +222,10 @@ impl LongRounds<'_, '_> {
     /// Picks an event of the kind `timing` for a step to wait for, and which occurrence of it. Returns `None` for
     /// [`FaultTiming::Time`].
     ///
-    /// The event comes from the recording run of `situation` if possible. Otherwise it is generic, such as any write.
+    /// If possible, the event is one that a recording run saw while the system was in `situation`, such as starting up.
+    /// Otherwise it is generic, such as any write.
     fn pick_event(&mut self, timing: FaultTiming, situation: Option<Situation>) -> Option<On> {
-        let timeout = Nanos::millis(self.unit.0 / 1_000_000 + 1);
+        let timeout = Nanos::millis(self.unit.0 / NANOS_PER_MILLI + 1);
         let recorded = match (timing, situation) {
             (FaultTiming::FileOperation | FaultTiming::LogLine | FaultTiming::FailableCall, Some(situation)) => {
                 self.pick_recorded_event(timing, situation, timeout)
@@ -262,8 +269,8 @@ impl LongRounds<'_, '_> {
         AwaitableEvent { on, nth_max: NTH_MESSAGE_MAX }
     }
 
-    /// Picks a situation whose recording shows which events to expect during `activity`. Returns `None` if there is no
-    /// such situation, or if the plan must not use recording runs.
+    /// Picks a situation (a recorded activity of the system, such as startup) that shows which events to expect during
+    /// `activity`. Returns `None` if there is no such situation, or if the plan must not use recording runs.
     fn pick_recorded_situation(&mut self, activity: Activity) -> Option<Situation> {
         if self.pace == Pace::Unaimed {
             return None;
@@ -284,8 +291,9 @@ impl LongRounds<'_, '_> {
         builder.stream.pick(&candidates).copied()
     }
 
-    /// Picks a log line, a failable call or a file operation, as `timing` says, from the recording of `situation`.
-    /// Returns `None` if the recording has none. `timeout` is how long a step normally waits for its event.
+    /// Picks an event for a fault to wait for, among those that a recording run saw during `situation`. `timing`
+    /// selects a log line, a failable system call or a file operation. Returns `None` if there was no such event.
+    /// `timeout` is how long a step normally waits.
     fn pick_recorded_event(
         &mut self,
         timing: FaultTiming,
@@ -316,17 +324,20 @@ impl LongRounds<'_, '_> {
             }
         };
 
-        // The event may come late in a procedure or a return, so wait as long as the situation took, within limits.
+        // The event may come late, for example in an admin procedure. So wait as long as the recorded situation took,
+        // but at most three times as long as usual.
         let timeout = if situation != Situation::Work && self.pace == Pace::Waiting {
-            Nanos::millis(record.duration.0.min(3 * timeout.0) / 1_000_000)
+            Nanos::millis(record.duration.0.min(3 * timeout.0) / NANOS_PER_MILLI)
         } else {
             timeout
         };
         Some(AwaitableEvent { on: event.to_on(timeout), nth_max: count.min(NTH_EVENT_MAX) })
     }
 
-    /// Picks a function from the recording of `situation`, for a step that waits until a thread enters it. Returns
-    /// `None` if holds are turned off, and for a procedure or the upgrade, which would need another recording run.
+    /// Picks a function that a recording run saw during `situation`, for a step that waits until a thread enters it.
+    ///
+    /// Returns `None` if plans may not suspend threads at functions, or if none was recorded. It also does for an admin
+    /// procedure or the upgrade, which would need another recording run.
     fn pick_recorded_function(&mut self, situation: Situation, timeout: Nanos) -> Option<AwaitableEvent> {
         let builder = &mut *self.chain.builder;
         let has_holds = builder.allows(StepKind::Hold) && builder.system.searches_with(SearchPart::Holds);

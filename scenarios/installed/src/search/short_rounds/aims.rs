@@ -28,7 +28,8 @@ use crate::{
 /// 2, it gets three for every two.
 const FIRST_RANK: u64 = 2;
 
-/// The six ways in which short rounds crash a cluster at a crash point, in the order in which they try them.
+/// The six ways in which plans crash a cluster right after a recorded file operation, in the order in which they try
+/// them.
 const CLUSTER_CRASHES: [Crash; 6] = [
     Crash { kind: StepKind::Kill, on_all_machines: false },
     Crash { kind: StepKind::PowerLoss, on_all_machines: true },
@@ -38,17 +39,19 @@ const CLUSTER_CRASHES: [Crash; 6] = [
     Crash { kind: StepKind::Restart, on_all_machines: true },
 ];
 
-/// If a system call occurs repeatedly in a situation, each of its first this many occurrences is made to fail in a
-/// separate round. All later ones share one aim, which picks a random occurrence.
+/// If a program repeats a system call, plans fail each of the first this many occurrences in a separate round. One
+/// further round fails a random occurrence.
 const INDIVIDUALLY_FAILED_CALLS_MAX: u64 = 6;
 
-/// Each `--focus` word that a class of aims matches increases its share of the rounds, up to this many words.
+/// Targets that match more `--focus` words get a larger share of the short rounds, up to this many words.
 const BOOSTING_WORDS_MAX: u32 = 3;
 
-/// The number of short rounds after which the order in which classes of aims take turns repeats, apart from rounding.
+/// The length, in short rounds, of the repeating schedule that divides the rounds among the classes of similar targets.
+/// Rounding can make the schedule slightly longer.
 const SCHEDULE_LENGTH: usize = 1 << 14;
 
-/// The goal of one short round: to inject `fault` at `site` while the system is in `situation`.
+/// The goal of one short round: to inject `fault` at `site`, such as a rename, while the system is in `situation`, such
+/// as starting up.
 #[derive(Clone, Copy)]
 pub struct Aim<'a> {
     pub situation: Situation,
@@ -118,8 +121,8 @@ struct HoldOption {
     words: WordSet,
 }
 
-/// All aims of one theme, such as crashes, in one group of situations and one variant of the system. Each plan with
-/// short rounds takes a slice of such a list.
+/// All aims (recorded points, each with a fault) for one kind of fault, one group of activities and one configuration
+/// of the system. Each plan with short rounds takes a slice of such a list, and tries one aim per round.
 pub struct AimList<'a> {
     pub theme: Theme,
     pub variant: &'a Variant,
@@ -127,8 +130,8 @@ pub struct AimList<'a> {
     pub classes: Vec<AimClass<'a>>,
 }
 
-/// Similar aims in one situation, such as all crashes at the file operations during startup. Short rounds take turns
-/// among the classes, and go through the aims of each class in order.
+/// Similar aims (recorded points, each with a fault), such as all crashes at the file operations during startup. Short
+/// rounds take turns among the classes, and go through the aims of each class in order.
 pub struct AimClass<'a> {
     /// The aims, most promising first. There is at least one.
     pub aims: Vec<Aim<'a>>,
@@ -170,7 +173,8 @@ impl AimedFault {
 }
 
 impl<'a> AimList<'a> {
-    /// Lists the aims of `theme` in each recorded situation of `group`. This performs the recording runs if necessary.
+    /// Lists the points at which plans can inject the faults of `theme`, in each activity of `group`. This performs the
+    /// recording runs that find those points, if necessary.
     pub fn new(
         recordings: &RecordingsView<'a>,
         focus: &Focus,
@@ -192,8 +196,9 @@ impl<'a> AimList<'a> {
         list
     }
 
-    /// Returns `count` consecutive aims, starting at position `first` in the endless order in which short rounds try
-    /// them. In that order, the classes take turns, and each class cycles through its aims.
+    /// Returns the targets for the rounds of one plan: `count` consecutive aims, starting at position `first` in the
+    /// endless order in which plans try them. In that order, the classes of similar aims take turns, and each class
+    /// cycles through its aims.
     pub fn slice(&self, first: u64, count: u64) -> Vec<Aim<'a>> {
         let round_robin = WeightedRoundRobin::new(self.turns_per_class());
         let turns = (0..count).filter_map(|offset| round_robin.turn(first.wrapping_add(offset)));
@@ -204,7 +209,8 @@ impl<'a> AimList<'a> {
         turns.map(aim_for_turn).collect()
     }
 
-    /// Returns how many of every [`SCHEDULE_LENGTH`] rounds go to each class of aims.
+    /// Returns how many of every [`SCHEDULE_LENGTH`] short rounds go to each class of similar targets, in the order of
+    /// `classes`.
     ///
     /// The classes that match the same number of focus words form a tier. A tier's share does not depend on how many
     /// classes it has, so the many aims that match one word cannot crowd out the few that match two.
@@ -239,8 +245,8 @@ impl<'a> AimList<'a> {
         self.classes.iter().map(|class| class.aims.len() as u64).sum()
     }
 
-    /// Adds similar aims to the list, split into one class for each set of focus words that they match. If there is a
-    /// focus, aims that match none of its words are dropped.
+    /// Adds similar aims (recorded points, each with a fault) to the list. They are split into one class for each set
+    /// of `--focus` words that they match. If there are such words, aims that match none are dropped.
     ///
     /// `shared_words` are the words that all of the aims match, for example through their situation. A class's weight
     /// is `base_weight` times the logarithm of its size.
@@ -265,8 +271,8 @@ impl<'a> AimList<'a> {
         }
     }
 
-    /// Adds the aims that crash the system during `situation`: at its crash points, between its writes, at the
-    /// functions that the focus names, and after its end.
+    /// Lists the points at which plans can crash the system during `situation`, such as startup: at its file
+    /// operations, between its writes, at the `functions` that `--focus` names, and after its end.
     fn add_crashes(
         &mut self,
         focus: &Focus,
@@ -290,7 +296,13 @@ impl<'a> AimList<'a> {
         let writes = record.repeated_writes().map(|call| Site::Point(call, Occurrence::Any));
         let write_weight = if words == 0 { 3 } else { 12 };
         self.add_classes(focus, words, write_weight, cross_product(situation, writes, &hard_crashes));
-        self.add_classes(focus, words, 2, cross_product(situation, functions.iter().copied(), &hard_crashes));
+        let function_weight = 2;
+        self.add_classes(
+            focus,
+            words,
+            function_weight,
+            cross_product(situation, functions.iter().copied(), &hard_crashes),
+        );
 
         if words != 0 || matches!(situation, Situation::Admin(_)) {
             let end_weight = if focus.is_from_user { 6 } else { 1 };
@@ -298,8 +310,9 @@ impl<'a> AimList<'a> {
         }
     }
 
-    /// Adds the aims that make a system call fail during `situation`: soon after each of the `functions` that the focus
-    /// names, and at each recorded call. The recorded calls form one class for each kind of call.
+    /// Lists the points at which plans can make a system call fail during `situation`, such as startup: soon after each
+    /// of the `functions` that `--focus` names, and at each recorded call. The recorded calls form one class for each
+    /// kind of call.
     fn add_failed_calls(
         &mut self,
         focus: &Focus,
@@ -309,7 +322,8 @@ impl<'a> AimList<'a> {
     ) {
         let fault = AimedFault::FailedCall;
         let words = focus.words_for_situation(&self.variant.system, situation);
-        self.add_classes(focus, words, 4, cross_product(situation, functions.iter().copied(), &[fault]));
+        let function_weight = 4;
+        self.add_classes(focus, words, function_weight, cross_product(situation, functions.iter().copied(), &[fault]));
 
         for is_also_in_work in [false, true] {
             let mut calls: Vec<&FaultPoint> = record.calls.iter().collect();
@@ -338,8 +352,9 @@ impl<'a> AimList<'a> {
         }
     }
 
-    /// Adds the aims that suspend a thread during `situation`. They combine each recorded function, and each file
-    /// operation that normal client work lacks, with each thing that can happen in the meantime.
+    /// Lists the points at which plans can suspend a thread during `situation`, such as startup: each recorded
+    /// function, and each file operation that normal client work lacks. Each point is combined with each thing that can
+    /// happen while the thread is suspended.
     fn add_holds(
         &mut self,
         recordings: &RecordingsView<'a>,
@@ -375,8 +390,8 @@ impl<'a> AimList<'a> {
         }
     }
 
-    /// Returns the things that can happen while a thread is suspended in the situation `held`: another situation, an
-    /// idle period, or another fault.
+    /// Returns the things that can happen while a thread is suspended during the activity `held`: another activity,
+    /// such as an admin command, an idle period, or another fault.
     fn hold_options(&self, focus: &Focus, held: Situation) -> Vec<HoldOption> {
         let system = &self.variant.system;
         let allowed = applicable_faults(system);
@@ -398,8 +413,9 @@ impl<'a> AimList<'a> {
     }
 }
 
-/// Decides whether short rounds start the situation `other` while a thread is suspended in the situation `held`, and if
-/// so, with what weight. `allowed` are the faults that the system file allows.
+/// Decides whether plans start the activity `other` while a thread is suspended during the activity `held`. Returns
+/// that combination with its weight, or `None` if plans don't try it. `allowed` are the faults that the system file
+/// allows.
 fn overlapping_situation_option(
     system: &SystemFile,
     allowed: &[StepKind],
@@ -417,7 +433,7 @@ fn overlapping_situation_option(
         _ if !system.searches_with(SearchPart::LongHolds) => 0,
         // Apart from client work, only an admin table can overlap with itself.
         _ if other == held && !matches!(held, Situation::Admin(_)) => 0,
-        // The operator starts nothing else while a procedure runs.
+        // No other operator task starts while a procedure runs.
         Situation::Admin(_) | Situation::Upgrade if is_held_one_off => 0,
         _ if other.is_one_off(system) => only_if_named,
         Situation::Admin(_) if system.searches_with(SearchPart::Pairs) => 2,
@@ -451,7 +467,8 @@ fn functions_named_by_focus<'a>(
     }
     let Some(recorded) = recordings.functions_in(variant, situation) else { return Vec::new() };
     let named = recorded.functions.iter().map(Site::Function).filter(|site| site.matching_words(focus) != 0);
-    shuffle_sites(named.collect(), 0)
+    let order_seed = 0;
+    shuffle_sites(named.collect(), order_seed)
 }
 
 /// Returns the ways in which short rounds can crash this system during `situation`, in the order in which they try
@@ -504,7 +521,8 @@ pub fn background_faults(allowed: &[StepKind]) -> Vec<StepKind> {
     allowed.iter().copied().filter(|kind| !is_excluded(kind)).collect()
 }
 
-/// Whether steps may wait for a thread to enter a function. The system file turns this off together with holds.
+/// Whether plan steps may wait for a thread to enter a function. A system file turns this off if it turns off `hold`
+/// steps, which suspend a thread.
 pub fn can_wait_for_functions(system: &SystemFile) -> bool {
     system.searches_with(SearchPart::Holds) && applicable_faults(system).contains(&StepKind::Hold)
 }
@@ -529,9 +547,11 @@ fn shuffle_sites(mut sites: Vec<Site<'_>>, seed: u64) -> Vec<Site<'_>> {
     sites
 }
 
-/// Returns an aim for each combination of a site and a fault. Both inputs start with their most promising items, and
-/// the aims are ordered by the product of the two ranks. So an early site gets all of its faults before a late one gets
-/// its first.
+/// Combines each site (such as a file operation) with each fault, and returns the combinations in the order in which
+/// plans try them.
+///
+/// Both inputs start with their most promising items, and the order follows the product of the two ranks. So an early
+/// site gets all of its faults before a late site gets its first.
 fn cross_product<'a>(
     situation: Situation,
     sites: impl IntoIterator<Item = Site<'a>>,

@@ -24,7 +24,8 @@ use crate::{
 };
 
 impl Theme {
-    /// Returns the category under which the summary counts this theme's targets: crash points, hold points or calls.
+    /// Returns the category under which the coverage summary counts the targets of this kind of fault: crash points,
+    /// points at which to suspend a thread, or failable calls.
     const fn coverage_target(self) -> Target {
         match self {
             Self::Crashes => Target::CrashPoint,
@@ -33,8 +34,8 @@ impl Theme {
         }
     }
 
-    /// Returns the heading under which the summary of a focused search lists this theme's aims in `situation`, such as
-    /// `crashes in start`.
+    /// Returns the heading under which the summary of a `--focus` search lists this kind of fault during `situation`,
+    /// such as `crashes in start`.
     fn combination_heading(self, system: &SystemFile, situation: Situation) -> String {
         let name = match self {
             Self::Crashes => "crashes",
@@ -45,7 +46,8 @@ impl Theme {
     }
 }
 
-/// Returns a coverage row for this category of targets and this situation. The caller fills in the remaining fields.
+/// Returns a row for the coverage summary, for this category of targets and the activity named `situation`. The caller
+/// fills in the remaining fields.
 fn new_row(target: Target, situation: String) -> explored::Aim {
     let mut row = explored::Aim::default();
     row.target = target;
@@ -53,8 +55,8 @@ fn new_row(target: Target, situation: String) -> explored::Aim {
     row
 }
 
-/// Returns the evidence rows that say how many crash points, calls or hold points exist in each situation of `list`.
-/// With `--focus`, further rows say how many combinations of a point and a fault match the focus.
+/// Returns the totals for the coverage summary, such as the 9 in `tried 4 of 9 crash points`. There is one row for each
+/// activity in `list`. With `--focus`, further rows say how many combinations of a point and a fault match its words.
 pub fn total_rows<'a>(
     recordings: &RecordingsView<'a>,
     variant: &'a Variant,
@@ -110,8 +112,9 @@ pub fn unmatched_word_rows<'a>(recordings: &RecordingsView<'a>, plan_variant: &'
     unmatched.map(Word::unmatched_row).collect()
 }
 
-/// Whether a `--focus` word names a situation, fault, file or function that the search can target. To save recording
-/// runs, this looks in `plan_variant` before the largest variant of the system, and stops at the first match.
+/// Whether a `--focus` word names an activity, fault, file or function that the search can target. To save recording
+/// runs, this looks in the plan's own configuration, `plan_variant`, before the largest one, and stops at the first
+/// match.
 fn matches_any_target<'a>(recordings: &RecordingsView<'a>, plan_variant: &'a Variant, word: &Word) -> bool {
     let largest = &recordings.variants()[0];
     let focus = Focus { words: vec![word.clone()], is_from_user: true };
@@ -163,8 +166,9 @@ fn matches_recorded_name<'a>(
 }
 
 impl AimList<'_> {
-    /// Returns the coverage rows for one round's attempt to hit `aim`: one for its crash point, call or hold point, and
-    /// with `--focus` one for the exact combination. They count as hits if the round's `steps` take effect.
+    /// Returns the rows that tell the coverage summary what one short round targets: one for its crash point, call or
+    /// function, and with `--focus` one for the exact combination with its fault. They count as hits if the round's
+    /// `steps` take effect.
     pub fn attempt_rows(&self, aim: &Aim<'_>, steps: AimSteps, focus: &Focus) -> Vec<explored::Aim> {
         let system = &self.variant.system;
         let fault = describe_fault(aim.fault, system);

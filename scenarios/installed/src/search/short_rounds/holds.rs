@@ -1,7 +1,7 @@
 //! Generates the steps of a short round that *holds* (suspends) one thread while something else happens.
 //!
-//! Everything that happens during the hold follows the `hold` step. So if the thread never reaches the function, none
-//! of it runs, and the round costs nothing extra.
+//! Everything that happens during the hold follows the `hold` step. So if no thread reaches the function, none of those
+//! steps run, and the round costs nothing extra.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +17,8 @@ use super::{
 };
 use crate::{
     search::{
-        builder::{CRASHES, HARD_CRASHES},
+        NANOS_PER_MILLI,
+        builder::{ANY_NODE, CRASHES, HARD_CRASHES},
         log_uniform_time,
         recorded_functions::{FunctionCategory, RecordedFunction},
         situation::Situation,
@@ -54,23 +55,24 @@ const ISOLATION_TIME_MIN: Nanos = Nanos::secs(1);
 /// The longest time for which a machine with a suspended thread is isolated, so that it misses writes.
 const ISOLATION_TIME_MAX: Nanos = Nanos::secs(8);
 
-/// A round in which only the clients work during a short hold also suspends threads at up to this many other functions.
+/// If a round suspends a thread briefly while only the clients work, it also suspends threads at up to this many other
+/// functions.
 const EXTRA_HOLDS_MAX: usize = 4;
 
-/// Rounds add optional holds only while fewer than this many of the plan's steps wait for a function. The simulator
-/// supports twice as many, which leaves room for the holds that the rounds require.
+/// Rounds add optional `hold` steps, which suspend further threads, only while fewer than this many of the plan's steps
+/// wait for a function. The simulator supports twice as many, which leaves room for each round's main `hold` step.
 const OPTIONAL_FUNCTION_WAITS_MAX: usize = WATCHES / 2;
 
-/// A step waits for its function this much longer than the recording run suggests.
+/// A step that waits for a thread to reach a function waits this much longer than the recording run suggests.
 const FUNCTION_WAIT_MARGIN: Nanos = Nanos::millis(300);
 
-/// The longest time for which a step waits for its function, not counting the margin.
+/// The longest time for which a step waits for a thread to reach a function, not counting [`FUNCTION_WAIT_MARGIN`].
 const FUNCTION_WAIT_MAX: Nanos = Nanos::secs(8);
 
 /// If two threads are suspended, the second stays suspended this much longer, so that the first one runs alone.
 const HEAD_START: RangeInclusive<Nanos> = Nanos::millis(20)..=Nanos::millis(500);
 
-/// A `hold` step that was added to the plan, which the steps that run during the hold refer to.
+/// A `hold` step in the plan, which suspends one thread. The steps that run in the meantime are timed from it.
 struct HoldStep {
     /// The number of the step.
     number: u64,
@@ -88,8 +90,9 @@ impl HoldStep {
 }
 
 impl ShortRounds<'_, '_, '_> {
-    /// Starts the aim's situation, suspends a thread at its function or file operation, and makes `during_hold` happen
-    /// in the meantime. Returns the steps that must take effect for the aim to count as hit.
+    /// Adds steps that start the aim's activity, suspend a thread at its function or file operation, and make
+    /// `during_hold` happen in the meantime. Returns the steps that must take effect for the coverage summary to count
+    /// a hit.
     pub(super) fn add_hold(&mut self, aim: &Aim<'_>, during_hold: DuringHold, main_node: &str) -> AimSteps {
         let lasting = self.pick_hold_time(during_hold);
         if during_hold == DuringHold::Timers && self.chain.builder.stream.ratio(1, 2) {
@@ -134,9 +137,10 @@ impl ShortRounds<'_, '_, '_> {
         aim_steps(start, hold.number)
     }
 
-    /// Picks the machine on which a round suspends a thread. `None` means whichever machine reaches the aim's site.
+    /// Picks the machine on which a round suspends a thread. `None` means whichever machine first reaches the targeted
+    /// function or file operation.
     fn pick_hold_node(&mut self, aim: &Aim<'_>, during_hold: DuringHold, main_node: &str) -> Option<String> {
-        // For a return, the plan must know the machine's name, to tell it from the others.
+        // To let the machine miss writes and return, the plan must know its name, to tell it from the others.
         if matches!(during_hold, DuringHold::Situation(other) if other.is_return()) {
             return Some(main_node.to_owned());
         }
@@ -162,7 +166,7 @@ impl ShortRounds<'_, '_, '_> {
                 let work = builder.recordings.record(Situation::Work);
                 let work_time = work.map_or(ISOLATION_TIME_MAX, |work| work.duration);
                 let isolation_time = Nanos(work_time.0 / 2).clamp(ISOLATION_TIME_MIN, ISOLATION_TIME_MAX);
-                Nanos::millis((isolation_time.0 + RECONNECT_TIME.0) / 1_000_000)
+                Nanos::millis((isolation_time.0 + RECONNECT_TIME.0) / NANOS_PER_MILLI)
             }
             DuringHold::Situation(other) if other.is_one_off(builder.system) => RECONNECT_TIME,
             DuringHold::Situation(_) | DuringHold::OtherFault => log_uniform_time(&mut builder.stream, LONG_HOLD_TIME),
@@ -191,14 +195,15 @@ impl ShortRounds<'_, '_, '_> {
             _ => situation_time,
         };
         let margin = if situation.is_return() { RECONNECT_TIME } else { FUNCTION_WAIT_MARGIN };
-        let timeout = Nanos::millis((expected_wait.min(FUNCTION_WAIT_MAX).0 + margin.0) / 1_000_000);
+        let timeout = Nanos::millis((expected_wait.min(FUNCTION_WAIT_MAX).0 + margin.0) / NANOS_PER_MILLI);
 
         let on = On::new(fact, timeout).with(FUNCTION, function.name.as_str()).after(start);
         When::On(On { nth, node: node.map(Node::new), ..on })
     }
 
-    /// If the aim is a function, briefly suspends threads at a few other functions in the same situation too. Such
-    /// holds are cheap, because only the clients run during them. Then waits until all of the round's holds are over.
+    /// If the round suspends a thread at a function, adds steps that briefly suspend threads at a few other functions
+    /// too. These are cheap, because only the clients run in the meantime. In any case, makes the plan wait until all
+    /// of the round's threads have resumed.
     fn add_extra_holds(&mut self, aim: &Aim<'_>, start: u64) {
         if matches!(aim.site, Site::Function(_))
             && let Some(functions) = self.chain.builder.recordings.functions(aim.situation)
@@ -222,7 +227,8 @@ impl ShortRounds<'_, '_, '_> {
         let full_length = hold.after(hold.lasting);
         match during_hold {
             DuringHold::Situation(other @ Situation::Admin(admin)) => {
-                let (command_step, when_commands_end) = self.run_admin_during_hold(hold, admin);
+                let (command_step, when_commands_end) = self.add_admin_during_hold(hold, admin);
+                // Decide when the thread resumes: during the command, at the full length, or when the commands end.
                 match self.chain.builder.stream.below(6) {
                     0 => self.hold_second_thread(hold, other, command_step).unwrap_or(full_length),
                     // Some effects of a command occur after its response.
@@ -260,8 +266,9 @@ impl ShortRounds<'_, '_, '_> {
         }
     }
 
-    /// Releases the suspended thread with a `heal` step at `release_time`. If the aim calls for a crash, and in one out
-    /// of six other rounds, this instead crashes the thread's machine in the second half of the hold.
+    /// Adds a `heal` step at `release_time`, which lets the suspended thread resume. If `during_hold` calls for a
+    /// crash, and in one out of six other rounds, the thread's machine instead crashes in the second half of its
+    /// suspension.
     fn end_hold(&mut self, hold: &HoldStep, during_hold: DuringHold, release_time: When) {
         let builder = &mut *self.chain.builder;
         let crash_kinds = builder.allowed_among(&HARD_CRASHES);
@@ -290,10 +297,11 @@ impl ShortRounds<'_, '_, '_> {
         hold.after(Nanos(hold.lasting.0 / 10 * tenths))
     }
 
-    /// Suspends a second thread at a function of the situation `other`, which starts with the step numbered `start`. It
-    /// stays suspended a little longer than the `first` thread, which therefore resumes in the middle of `other`.
+    /// Adds a step that suspends a second thread, at a function of the activity `other`, which starts with the step
+    /// numbered `start`. That thread stays suspended a little longer than the `first`, which therefore resumes in the
+    /// middle of `other`.
     ///
-    /// Returns the timing for the `heal` step that follows both holds. Returns `None` if `other` has no recorded
+    /// Returns the timing for the `heal` step that follows both suspensions. Returns `None` if `other` has no recorded
     /// functions, or if too many steps already wait for functions.
     fn hold_second_thread(&mut self, first: &HoldStep, other: Situation, start: u64) -> Option<When> {
         let builder = &mut *self.chain.builder;
@@ -311,9 +319,11 @@ impl ShortRounds<'_, '_, '_> {
         Some(first.after(lasting))
     }
 
-    /// Starts the admin table with the index `admin` while a thread is suspended, and sometimes a second command after
-    /// it. Returns the number of the first table's step, and the timing for a step that waits until the last one ends.
-    fn run_admin_during_hold(&mut self, hold: &HoldStep, admin: usize) -> (u64, When) {
+    /// Adds steps that start an operator task, the `[admin.NAME]` table with the index `admin`, while a thread is
+    /// suspended. Sometimes a second admin command follows it.
+    ///
+    /// Returns the number of the first task's step, and the timing for a step that waits until the last task ends.
+    fn add_admin_during_hold(&mut self, hold: &HoldStep, admin: usize) -> (u64, When) {
         let mut admins = vec![admin];
         if let Some(second) = self.pick_command()
             && self.chain.builder.is_command(admin)
@@ -334,13 +344,14 @@ impl ShortRounds<'_, '_, '_> {
         (first_step.expect("one command has begun"), when)
     }
 
-    /// Returns the action that starts the admin table with the index `admin` during a hold. Three times out of four, it
-    /// works on the suspended thread's machine if it can. Otherwise it works on a random machine.
+    /// Returns the action that starts the `[admin.NAME]` table with the index `admin` while a thread is suspended.
+    /// Three times out of four, the task acts on that thread's machine if it can. Otherwise it acts on a random
+    /// machine.
     fn admin_action_during_hold(&mut self, hold: &HoldStep, admin: usize) -> Action {
         let builder = &mut *self.chain.builder;
         let targets_held_machine = builder.stream.ratio(3, 4);
         if !targets_held_machine {
-            return builder.admin_action(admin, "");
+            return builder.admin_action(admin, ANY_NODE);
         }
 
         // `hold.node` may be `same`, which is a safe target only if the table can work on every machine.
@@ -353,8 +364,9 @@ impl ShortRounds<'_, '_, '_> {
         }
     }
 
-    /// Isolates the suspended thread's machine for the first part of the hold, so that it misses writes. For a rejoin,
-    /// the other machines restart just before it returns, so that they have to send it a snapshot.
+    /// Adds a step that isolates the suspended thread's machine for a while, so that it misses writes. For
+    /// [`Situation::Rejoin`], the other machines restart just before it returns, so that they have to send it a
+    /// snapshot.
     fn isolate_during_hold(&mut self, hold: &HoldStep, situation: Situation) {
         let lasting = Nanos(hold.lasting.0 - RECONNECT_TIME.0);
         let isolation = Action::Isolate { node: Target::new(&hold.node), lasting, how: Isolation::Alone };

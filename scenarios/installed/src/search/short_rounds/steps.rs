@@ -1,7 +1,8 @@
 //! Generates the steps of a short round: a few writes, a situation with a fault in it, and a check.
 //!
-//! The round's aim determines only the situation and the fault. The rest is random: which admin commands run first,
-//! whether another fault is in effect, and what follows. Over many plans, each aim thus meets many circumstances.
+//! The round's aim determines only the situation (such as startup), the point in it, and the fault. The rest is random:
+//! which admin commands run first, whether another fault is in effect, and what follows. Over many plans, each aim thus
+//! meets many circumstances.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::{
     search::{
-        builder::CRASHES,
+        builder::{ANY_NODE, CRASHES},
         chain::{Chain, INVARIANT_RESPONSE_TIME},
         focus::Focus,
         log_uniform, log_uniform_time,
@@ -35,7 +36,7 @@ use crate::{
 /// The maximum number of random admin commands that a short round runs before or after its fault.
 const EXTRA_COMMANDS_MAX: u64 = 4;
 
-/// A round that makes a system call fail after a function picks one of the next this many calls.
+/// If a round makes a system call fail after a thread reaches a function, it picks one of the next this many calls.
 const CALLS_AFTER_FUNCTION_MAX: u64 = 6;
 
 /// How long a round that makes a system call fail after a function waits for that call.
@@ -51,7 +52,8 @@ const COMMAND_GAP: RangeInclusive<Nanos> = Nanos::millis(5)..=Nanos::millis(1500
 /// client has no `dump` command, so that a check reads each key, and each read starts a process.
 const ROUNDS_PER_SLOW_CHECK: u64 = 5;
 
-/// Generates the short rounds of one plan, and remembers what earlier rounds did.
+/// Generates the short rounds of one plan, each of which injects one fault at a recorded point. It remembers what
+/// earlier rounds did.
 pub struct ShortRounds<'b, 'a, 'f> {
     pub chain: Chain<'b, 'a>,
     focus: &'f Focus,
@@ -83,10 +85,12 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         }
     }
 
-    /// Adds the round that injects the fault of `aim`. For each attempt to hit the aim, it returns the steps that must
-    /// take effect. There are several attempts if each replica waits for the crash point separately.
+    /// Adds the round that injects the fault of `aim` at its recorded point.
     ///
-    /// The round is skipped if it needs a procedure or an upgrade that the plan already contains.
+    /// Returns the steps that must take effect for the coverage summary to count a hit. There is one entry for each
+    /// attempt, and there are several attempts if each replica waits for the crash point separately.
+    ///
+    /// Adds and returns nothing if the round needs an admin procedure or an upgrade that the plan already contains.
     pub fn add_round(&mut self, aim: &Aim<'_>) -> Vec<AimSteps> {
         if let AimedFault::Hold(DuringHold::Situation(overlapping)) = aim.fault
             && !self.claim(overlapping)
@@ -115,8 +119,10 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         attempts
     }
 
-    /// Ends the plan with a last crash. In the scenario of an admin table or of the upgrade, this first runs that
-    /// subject, unless it can run only once and already did. The run must reach it even if no round does.
+    /// Ends the plan with a last crash.
+    ///
+    /// If the scenario tests an operator task or the upgrade, the run must reach it even if no round does. So this
+    /// first adds steps that run it, unless it can run only once and the plan already contains it.
     pub fn finish(mut self) {
         if !self.focus.is_from_user {
             for subject in self.focus.named_situations(self.chain.builder.system, &self.chain.builder.situations()) {
@@ -130,8 +136,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         self.chain.finish_with_crash(&self.affected_nodes);
     }
 
-    /// Returns whether the plan can still include `situation`. A procedure or the upgrade can occur only once, so this
-    /// also marks such a situation as used.
+    /// Returns whether the plan can still include the activity `situation`. An admin procedure or the upgrade can occur
+    /// only once, so this also marks those as used.
     fn claim(&mut self, situation: Situation) -> bool {
         if self.used_one_offs.contains(&situation) {
             return false;
@@ -148,8 +154,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         self.chain.builder.pick(&candidates)
     }
 
-    /// Picks the index of a random admin command, usually one that `--focus` names. Returns `None` if there are no
-    /// commands.
+    /// Picks a random admin command, usually one that `--focus` names, and returns the index of its `[admin.NAME]`
+    /// table. Returns `None` if there are no commands.
     pub(super) fn pick_command(&mut self) -> Option<usize> {
         let builder = &mut *self.chain.builder;
         let commands = builder.runnable_commands();
@@ -162,14 +168,14 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         builder.stream.pick(&candidates).copied()
     }
 
-    /// Runs a few random admin commands, usually on `main_node`. After each one, the plan either waits for it to finish
-    /// and for up to two writes, or continues after a short delay.
-    fn run_random_commands(&mut self, main_node: &str) {
+    /// Adds steps that run a few random admin commands, usually on `main_node`. After each one, the plan either waits
+    /// for it to finish and for up to two writes, or continues after a short delay.
+    fn add_random_commands(&mut self, main_node: &str) {
         let count_max = EXTRA_COMMANDS_MAX.min(self.chain.builder.runnable_commands().len() as u64);
         let count = log_uniform(&mut self.chain.builder.stream, 1..=count_max);
         for _ in 0..count {
             let Some(admin) = self.pick_command() else { return };
-            let preferred_node = if self.chain.builder.stream.ratio(3, 4) { main_node } else { "" };
+            let preferred_node = if self.chain.builder.stream.ratio(3, 4) { main_node } else { ANY_NODE };
             let action = self.chain.builder.admin_action(admin, preferred_node);
             self.chain.then(action);
 
@@ -183,8 +189,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         }
     }
 
-    /// Adds the steps that precede a round's fault: a few writes, and sometimes other admin tables or upgrades. Many
-    /// bugs need the state that another table leaves behind.
+    /// Adds the steps that precede a round's fault: a few writes, and sometimes operator tasks or upgrades. Many bugs
+    /// need the state that another task leaves behind.
     fn add_preparation(&mut self, aim: &Aim<'_>, main_node: &str) {
         if self.round_count > 1 {
             let writes = self.chain.builder.pick(&[1, 1, 1, 2, 4]);
@@ -194,7 +200,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         if aim.situation == Situation::Upgrade {
             self.upgrade_some_peers(main_node);
         } else if aim.situation.is_one_off(self.chain.builder.system) && self.chain.builder.stream.ratio(1, 2) {
-            self.run_other_admin(aim.situation, main_node);
+            self.add_other_admin(aim.situation, main_node);
             return;
         }
 
@@ -208,14 +214,15 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
             _ => 1,
         };
         if self.chain.builder.stream.ratio(chance_in_sixths, 6) && !commands.is_empty() {
-            self.run_random_commands(main_node);
+            self.add_random_commands(main_node);
             if aim.situation == Situation::Start {
                 self.chain.work(2);
             }
         }
     }
 
-    /// Upgrades about half of the machines other than `main_node`, one after another, with a few writes in between.
+    /// Adds steps that upgrade about half of the machines other than `main_node`, one after another, with a few writes
+    /// in between.
     fn upgrade_some_peers(&mut self, main_node: &str) {
         for node in self.chain.builder.upgradable_nodes() {
             if node != main_node && self.chain.builder.stream.ratio(1, 2) {
@@ -226,13 +233,14 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         }
     }
 
-    /// Runs a random admin command or procedure other than `except`, if there is one, and waits until it finishes.
-    fn run_other_admin(&mut self, except: Situation, main_node: &str) {
+    /// Adds steps that run a random admin command or procedure other than `except`, if there is one, and wait until it
+    /// finishes.
+    fn add_other_admin(&mut self, except: Situation, main_node: &str) {
         let mut candidates = self.chain.builder.runnable_admins();
         candidates.retain(|admin| Situation::Admin(*admin) != except);
         if let Some(admin) = self.chain.builder.stream.pick(&candidates).copied() {
             self.claim(Situation::Admin(admin));
-            self.chain.run_admin(admin, main_node);
+            self.chain.add_admin(admin, main_node);
         }
     }
 
@@ -246,8 +254,9 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         builder.stream.pick(&candidates).copied()
     }
 
-    /// In one out of ten rounds, injects an additional fault, such as a partition, that is still in effect when the
-    /// round's situation starts. If the focus names such a fault, it does so in six out of ten. Returns whether it did.
+    /// In one out of ten rounds, adds a further fault, such as a partition, that is still in effect when the round's
+    /// activity starts. If `--focus` names such a fault, this happens in six out of ten. Returns whether a fault was
+    /// added, which the caller must then heal.
     fn maybe_start_background_fault(&mut self) -> bool {
         let is_named = !self.focus.named_faults(&background_faults(&self.chain.builder.allowed_faults)).is_empty();
         let is_wanted = self.chain.builder.stream.ratio(if is_named { 6 } else { 1 }, 10);
@@ -266,8 +275,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         true
     }
 
-    /// Starts the aim's situation, and injects its fault at its site. For each attempt to hit the aim, this returns the
-    /// steps that must take effect.
+    /// Adds the steps that start the aim's activity, such as a restart, and inject its fault at its recorded point. For
+    /// each attempt to hit that point, this returns the steps that must take effect.
     fn add_aimed_fault(&mut self, aim: &Aim<'_>, main_node: &str) -> Vec<AimSteps> {
         let situation = aim.situation;
         match (aim.fault, aim.site) {
@@ -289,7 +298,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         }
     }
 
-    /// Turns `occurrence` into the number, from 1, of the occurrence of `point` that a step waits for.
+    /// Decides which occurrence of the file operation or call `point` a step waits for, and returns its number, from 1.
     pub(super) fn pick_occurrence(&mut self, situation: Situation, point: &FaultPoint, occurrence: Occurrence) -> u64 {
         let stream = &mut self.chain.builder.stream;
         match occurrence {
@@ -310,7 +319,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
             return Some(self.chain.builder.pick(&point.nodes));
         }
 
-        // A point that only some replicas had belongs to a role, and another machine may have that role in this run.
+        // If the point occurred on only some replicas, it belongs to a role such as the leader. Another machine may
+        // have that role in this run.
         let recorded_node = &point.nodes[0];
         let depends_on_role = *recorded_node != point.main_node
             && point.peers.len() > 2
@@ -318,8 +328,9 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         if depends_on_role { None } else { Some(recorded_node.clone()) }
     }
 
-    /// Starts `situation`, and crashes one or all machines when a file operation or a write occurs. For each machine
-    /// that waits for the point, this returns the steps that must take effect.
+    /// Adds steps that start the activity `situation`, and crash one or all machines when a file operation or a write
+    /// occurs. For each machine that waits for that point, this returns the steps that must take effect to count as a
+    /// hit.
     fn crash_at_point(
         &mut self,
         situation: Situation,
@@ -389,8 +400,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         at_point
     }
 
-    /// Starts `situation`, and crashes one or all machines when a thread enters `function` or returns from it. Returns
-    /// the steps that must take effect for the aim to count as hit.
+    /// Adds steps that start the activity `situation`, and crash one or all machines when a thread enters `function` or
+    /// returns from it. Returns the steps that must take effect for the coverage summary to count a hit.
     fn crash_at_function(
         &mut self,
         situation: Situation,
@@ -414,14 +425,14 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         aim_steps(start, crash_step)
     }
 
-    /// Lets `situation` finish, sometimes runs admin commands and a check, and then crashes one or all machines.
-    /// Returns the steps that must take effect for the aim to count as hit.
+    /// Adds steps that let the activity `situation` finish, sometimes run admin commands and a check, and then crash
+    /// one or all machines. Returns the steps that must take effect for the coverage summary to count a hit.
     fn crash_after_situation(&mut self, situation: Situation, main_node: &str, crash: Crash) -> AimSteps {
         let start = self.chain.start_situation(situation, main_node, &self.affected_nodes);
         let writes = self.chain.builder.stream.below(3);
         self.chain.work(writes);
         if self.chain.builder.stream.ratio(1, 2) {
-            self.run_random_commands(main_node);
+            self.add_random_commands(main_node);
         }
         // Sometimes check first, because the restart may repair what the commands broke.
         if self.chain.builder.stream.ratio(1, 2) {
@@ -435,8 +446,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         aim_steps(start, crash_step)
     }
 
-    /// Starts `situation`, makes the system call `point` fail, and repeats the operation. Returns the steps that must
-    /// take effect for the aim to count as hit.
+    /// Adds steps that start the activity `situation`, make the system call `point` fail, and repeat the operation.
+    /// Returns the steps that must take effect for the coverage summary to count a hit.
     fn fail_call(&mut self, situation: Situation, point: &FaultPoint, occurrence: Occurrence) -> AimSteps {
         let node = self.pick_node_for_point(situation, point);
         self.affected_nodes = vec![node.clone().unwrap_or_else(|| point.main_node.clone())];
@@ -449,8 +460,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         aim_steps(start, failure_step)
     }
 
-    /// Starts `situation`, makes one of the first system calls after `function` fail, and repeats the operation.
-    /// Returns the steps that must take effect for the aim to count as hit.
+    /// Adds steps that start the activity `situation`, make one of the first system calls after `function` fail, and
+    /// repeat the operation. Returns the steps that must take effect for the coverage summary to count a hit.
     fn fail_call_after_function(
         &mut self,
         situation: Situation,
@@ -468,14 +479,14 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         aim_steps(start, failure_step)
     }
 
-    /// Tests whether the system still works after a failed system call: it makes another client write, and if
-    /// `situation` is an admin command, runs that command again.
+    /// Adds steps that test whether the system still works after a failed system call. They wait for another client
+    /// write, and if `situation` is an admin command, run that command again.
     fn repeat_after_failed_call(&mut self, situation: Situation, main_node: &str) {
         self.chain.work(1);
         if let Situation::Admin(admin) = situation
             && self.chain.builder.is_command(admin)
         {
-            self.chain.run_admin(admin, main_node);
+            self.chain.add_admin(admin, main_node);
         }
     }
 
@@ -496,6 +507,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         let named_crashes = self.focus.named_faults(&self.chain.builder.allowed_among(&CRASHES));
         let is_rare_point =
             aim.situation != Situation::Work && matches!(aim.site, Site::Point(point, _) if !point.is_also_in_work);
+        // The round continues after its check with a chance of one in this many.
         let continues_one_in = if aim.situation.is_one_off(system) {
             1
         } else if !is_crash && !named_crashes.is_empty() {
@@ -512,8 +524,9 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         }
     }
 
-    /// Follows a round's fault with more writes, admin commands, a crash of the affected machines, and a check. If
-    /// `situation` is an admin command, it runs again. The crash is one of `preferred_crashes`, if there are any.
+    /// Adds steps that can turn hidden damage from a round's fault into a failure: more writes, admin commands, a crash
+    /// of the affected machines, and a check. If `situation` is an admin command, it runs again. The crash is one of
+    /// `preferred_crashes`, if there are any.
     fn expose_hidden_damage(&mut self, situation: Situation, main_node: &str, preferred_crashes: &[StepKind]) {
         self.chain.builder.add_overtime(ROUND_TIME_BUDGET);
         self.chain.work_briefly();
@@ -521,10 +534,12 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         if let Situation::Admin(admin) = situation
             && self.chain.builder.is_command(admin)
         {
-            self.chain.run_commands(main_node, Some(admin), EXTRA_COMMANDS_MAX as usize / 2);
-            self.chain.run_admin(admin, main_node);
+            let count_max = EXTRA_COMMANDS_MAX as usize / 2;
+            self.chain.add_commands(main_node, Some(admin), count_max);
+            self.chain.add_admin(admin, main_node);
         } else {
-            self.chain.run_commands(main_node, None, 1);
+            let count_max = 1;
+            self.chain.add_commands(main_node, None, count_max);
         }
 
         match self.chain.builder.stream.pick(preferred_crashes).copied() {

@@ -121,6 +121,7 @@ fn mount_table(mount: &Mount, compose_subdirectory: &Path) -> Node {
         Source::Volume(None) => {}
         Source::Path(path) => set("path", Value::Text(compose_subdirectory.join(path).display().to_string())),
         Source::Text(text) => set("text", Value::Text(text.clone())),
+        // This is `Source::Memory`. The enum is non-exhaustive, so the arm needs a wildcard.
         _ => set("memory", literal_true()),
     }
     set("target", Value::Text(mount.target.clone()));
@@ -145,6 +146,7 @@ fn non_empty_string_table<'a>(place: &Place, entries: impl Iterator<Item = (&'a 
     (!table.is_empty()).then_some(Value::Map(table))
 }
 
+/// Returns the TOML boolean `true`, as a value for the tree of a system file.
 fn literal_true() -> Value {
     Value::Literal("true".to_owned())
 }

@@ -14,13 +14,19 @@ enum Coverage {
     Exempt(#[expect(dead_code, reason = "only people can check a reason")] &'static str),
 }
 
+/// Exempts a key that every run uses before its first step, so that no run can pass without it.
 const USED_AT_STARTUP: Coverage =
     Coverage::Exempt("each run does it before its first step, and proves nothing if that fails");
+/// Exempts a key that only configures machines, commands or limits, so that there is nothing to exercise.
 const PLAIN_SETTING: Coverage = Coverage::Exempt("it sets up machines, commands or limits, and promises nothing");
+/// Exempts a key that only affects which random plans are generated.
 const SHAPES_PLANS: Coverage = Coverage::Exempt("it shapes the plans, and promises nothing");
+/// Exempts a key that states a guarantee, which the checker of its workload verifies.
 const WORKLOAD_GUARANTEE: Coverage =
     Coverage::Exempt("the checker of its workload judges it, and the summary says if it is left out");
+/// Exempts a key that allows something that would otherwise fail a run, such as an exit.
 const RELAXES_CHECKER: Coverage = Coverage::Exempt("it is an excuse, which the summary counts");
+/// Exempts a key of `[admin.NAME]`, because some run must complete that whole table anyway.
 const PART_OF_ADMIN_TABLE: Coverage =
     Coverage::Exempt("it is a part of an admin table, which is met only after its last step");
 
@@ -28,7 +34,8 @@ const PART_OF_ADMIN_TABLE: Coverage =
 const OPERATIONS_TABLES: &str =
     "[workload.operations]\napply = 'x'\nfiles = 'y'\n[invariant.a]\ncommand = 'x'\nholds = 'survives'";
 
-/// Says for every system file key which obligation covers it, or why it needs none, as `(table, keys, coverage)`.
+/// Says for every system file key what ensures that some run exercises it, or why nothing has to, as
+/// `(table, keys, coverage)`.
 const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("node", &["command", "setup", "once", "ready", "files", "after", "image"], USED_AT_STARTUP),
     (
@@ -110,6 +117,7 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("path", &["upgrade"], Coverage::Declared(ObligationKind::ReleaseDirectory, "[path]\nupgrade = '/opt/b'")),
 ];
 
+/// Each key of the system file must have exactly one row in [`ROWS`].
 #[test]
 fn each_key_has_an_obligation_or_a_reason() {
     let mut covered_keys: Vec<_> =
@@ -120,6 +128,7 @@ fn each_key_has_an_obligation_or_a_reason() {
     assert_eq!(covered_keys, all_keys, "give each key one row in `ROWS`");
 }
 
+/// A file that sets a key must require some run to exercise it, as the key's row in [`ROWS`] claims.
 #[test]
 fn the_keys_declare_their_obligations() {
     let obligations_with = |lines: &str| {

@@ -39,7 +39,7 @@ pub struct Mask {
     texts: Vec<String>,
     /// The masked values of compose variables, each with the reference that stands for it in plans, longest first.
     references: Vec<(String, String)>,
-    /// The secrets of which long substrings are masked too.
+    /// The secrets whose long substrings are masked too.
     secrets: Vec<Secret>,
 }
 
@@ -81,8 +81,8 @@ impl Mask {
         mask
     }
 
-    /// Builds a mask for exact occurrences of each line of `secrets`, and of the password in a URL, in all their
-    /// spellings. Skips very short strings, and those for which `is_public` is true.
+    /// Builds a mask that replaces exact occurrences of `secrets`: each of their lines and each password in a URL, also
+    /// in escaped forms. Skips very short strings, and those for which `is_public` is true.
     fn new(secrets: impl Iterator<Item = String>, is_public: &dyn Fn(&str) -> bool) -> Self {
         let mut candidates = BTreeSet::new();
         for secret in secrets {
@@ -94,8 +94,9 @@ impl Mask {
         Self { texts, ..Self::default() }
     }
 
-    /// Registers a secret so that its long substrings are masked too. Most of a URL is ordinary text, so only its
-    /// password gets the stricter rules for declared secrets.
+    /// Registers a secret so that its long substrings are masked too. More of them are masked if the secret is
+    /// *declared*, which means that its name or location marks it as one. In a URL, which is mostly ordinary text, only
+    /// the password counts as declared.
     fn add_parts(&mut self, Secret { value, is_declared }: Secret) {
         if let Some(password) = password_in_url(&value) {
             self.secrets.push(Secret { value: password.to_owned(), is_declared: true });
@@ -227,6 +228,7 @@ fn spellings(secret: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
+    /// Returns `text` with these secrets masked. The value `postgres` counts as public, so it stays.
     fn hidden(secrets: &[&str], text: &str) -> String {
         Mask::new(secrets.iter().map(|secret| (*secret).to_owned()), &|text| text == "postgres").hide(text)
     }

@@ -1,8 +1,8 @@
 //! The `[shell]` table, which records the user and the environment variables of the shell that started a test.
 //!
 //! Reenact appends this table to the system file that a plan embeds, so that the plan replays on another host. Any
-//! variable may hold a secret, so the table includes only the values that `harmless` allows. The others are *withheld*:
-//! the table lists their names and lengths, and each run takes their values from its own environment.
+//! variable may hold a secret, so the table includes only the values that the `harmless` module allows. The others are
+//! *withheld*: the table lists their names and lengths, and each run takes their values from its own environment.
 
 use std::{env, fmt::Write as _, fs, path::Path};
 
@@ -52,7 +52,8 @@ const SECRET_WORDS: [&str; 19] = [
 /// output, whatever their variable is called.
 const TOKEN_BYTES_MIN: usize = 12;
 
-/// The maximum size of an environment variable on Linux. It caps the length that a plan can claim for a withheld value.
+/// The maximum size of an environment variable on Linux. A plan stores only the length of a value that might be a
+/// secret, and this caps that length.
 const VARIABLE_BYTES_MAX: u64 = 128 << 10;
 
 /// The `[shell]` table: the directory, user and environment variables with which a test was started. Runs recreate them
@@ -121,8 +122,8 @@ impl Shell {
         variables
     }
 
-    /// Returns the values on this host that must be masked in the test's output. These are the withheld variables that
-    /// are named like a secret, or that hold a token or a URL with credentials.
+    /// Returns the values on this host that must be masked in the test's output. They come from the variables whose
+    /// values the plan does not store, if those are named like a secret, or hold a token or a URL with credentials.
     pub fn secrets(&self) -> Vec<Secret> {
         let mut secrets = Vec::new();
         for WithheldVariable { name, .. } in &self.withheld {
@@ -139,8 +140,8 @@ impl Shell {
         secrets
     }
 
-    /// Returns up to two messages: one lists the withheld variables that are not set on this host, and the other those
-    /// whose length or hash differs from the recorded one.
+    /// Returns up to two warnings about the variables whose values the plan does not store. One lists those that are
+    /// not set on this host, and the other those whose length or hash differs from the recorded one.
     pub fn changed_variable_messages(&self) -> Vec<String> {
         let mut missing = Vec::new();
         let mut different = Vec::new();
@@ -153,10 +154,10 @@ impl Shell {
         }
 
         let mut messages = Vec::new();
-        for (names, how) in [(missing, "are not set here"), (different, "differ here")] {
+        for (names, problem) in [(missing, "are not set here"), (different, "differ here")] {
             if !names.is_empty() {
                 let names = names.join(", ");
-                messages.push(format!("the plan lacks the values of these variables, and they {how}: {names}"));
+                messages.push(format!("the plan lacks the values of these variables, and they {problem}: {names}"));
             }
         }
         messages
@@ -271,7 +272,8 @@ fn looks_like_token(value: &str) -> bool {
         && (value.contains("://") || has_only_long_parts())
 }
 
-/// Returns a 16-bit hash of a withheld variable's value, as four hex digits. Replays use it to notice a changed value.
+/// Returns a 16-bit hash, as four hex digits, of an environment variable's value that the plan does not store. Replays
+/// use it to notice a changed value.
 fn short_hash(value: &str) -> String {
     format!("{:04x}", xxh3_64(value.as_bytes()) as u16)
 }
