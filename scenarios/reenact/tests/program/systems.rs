@@ -46,3 +46,14 @@ fn only_the_files_that_a_command_tests_choose_its_system() {
         assert!(String::from_utf8_lossy(&refused.stderr).contains(message), "{refused:?}");
     }
 }
+
+#[test]
+fn one_replay_runs_the_plans_of_both_systems_with_other_seeds() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    write(folder.path(), "store.toml", QUIET);
+    let header = "reenact = 1\nscenario = 'hand-written'\nseed = '1'\n";
+    write(folder.path(), "test.toml", &format!("{header}kernel = 3\nsystem = \"[test]\\ncommand = 'true'\"\n"));
+    let arguments = ["replay", "store.toml", "test.toml", "--present", "--seeds", "1..1"];
+    let text = stdout(&reenact(folder.path(), &arguments), 0);
+    assert!(text.contains("store.toml:") && text.contains("test.toml:"), "{text}");
+}

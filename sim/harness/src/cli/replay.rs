@@ -227,7 +227,7 @@ fn run_seeds(
             break;
         }
         let mut text = if saved.len() > 1 { format!("{}:\n", inline(&file.to_string_lossy())) } else { String::new() };
-        let outdated = system.typed.outdated_pins(if args.present { &regression.plan } else { plan });
+        let outdated = plan.system.typed.outdated_pins(if args.present { &regression.plan } else { plan });
         text.extend(outdated.iter().map(|sentence| format!("  {}\n", inline(sentence))));
         if !args.json {
             output::print(&(text + &regression.difference_lines()));
