@@ -151,7 +151,8 @@ enum IsolatedRequest {
 /// A job is sent as JSON, and that JSON is also part of the cache key.
 #[derive(Serialize, Deserialize)]
 pub struct Job {
-    /// Hides secret values in a response that will be cached. It is empty unless [`Job::run_cached`] sends the job.
+    /// Hides secret values in the isolated process: in a response that will be cached, and in log lines before a report
+    /// shortens them.
     pub mask: secrets::Mask,
     pub purpose: Purpose,
     /// The real time that the run may take.
@@ -197,7 +198,7 @@ impl Job {
         let ends_before_test = matches!(purpose, Purpose::Recording | Purpose::RecordingFunctions);
         let test = if ends_before_test { None } else { plan.setup.test.as_ref() };
         let mut job = Self {
-            mask: secrets::Mask::default(),
+            mask: secrets::Mask::for_system(&plan.setup),
             purpose,
             limit,
             as_ordinary_user,
@@ -220,7 +221,7 @@ impl Job {
     /// holds the states that are already known.
     fn for_state_control(&self, expected_state: ExpectedState) -> Self {
         Self {
-            mask: secrets::Mask::default(),
+            mask: self.mask.clone(),
             purpose: Purpose::Test,
             disks: self.disks.clone(),
             enter_request: None,
@@ -249,8 +250,7 @@ impl Job {
 
     /// Returns the job's response from the cache if it is there, and otherwise executes the job in a new isolated
     /// process. That process must respond with a [`Cacheable`].
-    pub fn run_cached<T: Serialize + DeserializeOwned>(mut self, plan: &Plan<Installed>) -> Result<T, RunError> {
-        self.mask = secrets::Mask::for_system(&plan.setup);
+    pub fn run_cached<T: Serialize + DeserializeOwned>(self, plan: &Plan<Installed>) -> Result<T, RunError> {
         // With the values of the variables filled in, the request holds everything that the isolated process learns
         // about the plan, so the request can serve as the cache key.
         let setup = secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?;

@@ -69,6 +69,30 @@ fn a_program_gets_the_user_the_variables_and_the_files_of_its_service() {
 }
 
 #[test]
+fn a_report_hides_a_secret_before_it_shortens_a_log_line() {
+    let folder = image::folder(&[]);
+    folder.write(".env", "DB_PASSWORD=Xk29fLq7Rv83Wm4Tz8\n");
+    // After its restart, the server logs every value. The excerpt around a value would start within the password.
+    let gap = "-".repeat(37);
+    let script = format!(
+        "if [ -e seen ]; then n=0; while [ $$((n += 1)) -le 200 ]; do \
+         for client in 0 1 2; do echo $$PASSWORD {gap} v$$client-$$n; done; done; fi; \
+         echo >seen; sync; exec keeper serve log --lazy"
+    );
+    let service = json!({
+        "image": "target/db.tar",
+        "entrypoint": ["sh", "-c", script],
+        "environment": {"PASSWORD": "${DB_PASSWORD}"},
+    });
+    expect(
+        folder.compose(&format!("services:\n  db: {service}{CLIENT}"), POWER_LOSS),
+        1,
+        &[Fingerprint("acknowledged/")],
+    );
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("`* ---")]);
+}
+
+#[test]
 fn a_program_has_no_locale_and_a_writable_random_device() {
     let folder = image::folder(&[]);
     let lines = "echo \"locale <${LANG-none}>\"; echo seed >/dev/urandom && echo device writes";
