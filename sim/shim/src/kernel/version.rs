@@ -54,6 +54,8 @@ fixes! {
     LongHolds => 3;
     /// The files that a test sees are older than the date at which its clock starts.
     FilesBeforeDate => 3;
+    /// A count of jumps ends the time slice of a thread that computes, so real time never affects a run.
+    JumpCounter => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
