@@ -63,6 +63,21 @@ pub fn cut(items: &[Item], stream: &mut Stream) -> u64 {
     stream.pick(items).map_or(0, |item| item.operation)
 }
 
+/// The number of equally likely modes of a power loss.
+pub(crate) const LOSS_MODES: u64 = 7;
+
+/// Returns the rule for a mode below [`LOSS_MODES`]. One mode keeps the changes before the operation `cut`.
+pub(crate) fn survivors_in_mode(mode: u64, cut: u64) -> Survivors {
+    match mode {
+        0 | 3 => Survivors::Nothing,
+        1 => Survivors::Before(cut),
+        2 => Survivors::Half,
+        4 => Survivors::Most,
+        5 => Survivors::Names,
+        _ => Survivors::Bytes,
+    }
+}
+
 impl Disk {
     /// Everything that a power loss may lose, the oldest first.
     pub fn items(&self, model: DiskModel) -> Vec<Item> {
@@ -139,16 +154,8 @@ impl Disk {
         if model == DiskModel::Kill {
             return vec![true; items.len()];
         }
-        let mode = stream.below(7);
-        let cut = cut(items, stream);
-        let survivors = match mode {
-            0 | 3 => Survivors::Nothing,
-            1 => Survivors::Before(cut),
-            2 => Survivors::Half,
-            4 => Survivors::Most,
-            5 => Survivors::Names,
-            _ => Survivors::Bytes,
-        };
+        let mode = stream.below(LOSS_MODES);
+        let survivors = survivors_in_mode(mode, cut(items, stream));
         self.draw_as(items, model, survivors, stream)
     }
 

@@ -18,6 +18,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `choose` | chooses which pending changes survive |
+//! | `per_file` | makes that choice with a random stream for each file |
 //! | `other` | alternative outcomes of a power loss, for explaining a failure |
 //! | `explain` | finds the changes that must have survived to produce a given state |
 //! | `describe` | describes pending changes in words |
@@ -33,6 +34,7 @@ mod followed;
 mod image;
 mod model;
 mod other;
+mod per_file;
 
 use std::{collections::BTreeMap, ops::Range};
 

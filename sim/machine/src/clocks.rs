@@ -3,7 +3,10 @@
 //! There is one simulated time for the whole cluster. Each machine has its own clock, which can differ from that time.
 
 use super::cluster::{Cluster, HostId};
-use crate::kernel::{EPOCH_NS, clock::Clock};
+use crate::kernel::{EPOCH_NS, clock::Clock, sources::Source};
+
+/// If a run reseeds its clock, the wall clocks start up to this long after the date, and so at any time of day.
+const START_DELAY_NS_MAX: u64 = 24 * 3600 * 1_000_000_000;
 
 /// The nanoseconds from the default start date, [`EPOCH_NS`], to the date at which a cluster's wall clocks start.
 #[derive(Clone, Copy, Default)]
@@ -21,7 +24,8 @@ impl Cluster {
     /// Makes all wall clocks start at the Unix time `unix_ns`, or at [`EPOCH_NS`] if that is later. Call it before
     /// adding any machine.
     pub fn set_date(&mut self, unix_ns: u64) {
-        self.date = DateOffset(unix_ns.saturating_sub(EPOCH_NS));
+        let clock_seed = self.memory.kernel().schedule.seeds().map_or(0, |seeds| seeds.get(Source::Clock));
+        self.date = DateOffset(unix_ns.saturating_sub(EPOCH_NS) + clock_seed % START_DELAY_NS_MAX);
         let offset_ns = self.date.0 as i64;
         for clock in &mut self.memory.net().clocks {
             clock.set_offset(offset_ns);

@@ -15,6 +15,7 @@
 //! |---|---|
 //! | `machines` | adds machines, and installs their disks |
 //! | `names` | assigns addresses and DNS names |
+//! | `streams` | seeds the random streams of machines and programs |
 //! | `roots`, `initial_files` | give a machine the root directory of a container image |
 //! | `shares` | creates volumes that several machines mount |
 //! | `workspaces` | gives a machine a copy of the user's project |
@@ -60,6 +61,7 @@ mod roots;
 mod shares;
 mod stacks;
 mod stalls;
+mod streams;
 mod used_files;
 mod watches;
 mod workspaces;
@@ -101,6 +103,7 @@ use crate::{
         End, Settings,
         costs::Costs,
         schedule::{HARNESS, State},
+        sources::Seeds,
     },
     memory::Memory,
     output::Decoder,
@@ -164,6 +167,8 @@ pub struct Cluster {
     pub(super) progress: crate::progress::ProgressReporter,
     /// The label bits for the next program that starts. See [`Cluster::label_next_program`].
     next_labels: u8,
+    /// The role of the next program that starts. See [`Cluster::set_next_role`].
+    next_role: String,
     /// The system calls that the caller asked to be told about, and has not taken yet.
     watch_reports: watches::WatchReports,
     seed: Seed,
@@ -222,6 +227,7 @@ impl Cluster {
             date: Default::default(),
             progress: Default::default(),
             next_labels: 0,
+            next_role: String::new(),
             watch_reports: watches::WatchReports::default(),
             seed: Seed::new(options.seed),
             hosts: Vec::new(),
@@ -320,13 +326,14 @@ impl Cluster {
     }
 
     /// Selects a [version of the kernel model](crate::kernel::version), which turns on the fixes in that version. Call
-    /// it before the first program starts.
+    /// it before adding any machine.
     ///
     /// Two fixes have their own methods, because old plans can turn them on individually: [`Self::serve_names`] and
     /// [`Self::wake_at_epoll_ctl`].
     #[doc(hidden)]
     pub fn set_kernel_version(&mut self, version: u32) {
         self.memory.kernel().schedule.set_version(version);
+        self.set_seeds(Seeds::new(self.seed.value()));
     }
 
     /// Makes `epoll_ctl` wake a thread that is blocked in `epoll_wait`, as Linux does.

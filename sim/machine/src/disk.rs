@@ -18,6 +18,15 @@ pub use disks::{Contents, Disk, DiskModel, Image, Item, Part};
 /// A recorded operation, with the simulated time in nanoseconds at which it happened.
 pub type Timed = (u64, Operation);
 
+/// The seed of a power loss, and the way in which it chooses the pending changes that survive.
+#[derive(Clone, Copy)]
+pub(crate) enum Draw {
+    /// All files share one random stream.
+    Shared(Seed),
+    /// Each file has its own random stream.
+    PerFile(Seed),
+}
+
 /// The result of a power loss.
 #[non_exhaustive]
 pub struct Loss {
@@ -47,28 +56,29 @@ pub fn seen(operations: impl Iterator<Item = Timed>, lies: bool) -> Vec<Timed> {
 /// Applies `operations` to `disk`, and then simulates a power loss at `now_ns`. `seed` chooses which pending changes
 /// survive, within the rules of `model`.
 pub fn lose_power(disk: Disk, operations: &[Timed], now_ns: u64, model: DiskModel, seed: Seed) -> Loss {
-    lose_power_with_override(disk, operations, now_ns, (model, seed), (None, None))
+    lose_power_with_override(disk, operations, now_ns, (model, Draw::Shared(seed)), (None, None))
 }
 
 /// Applies `operations` to `disk` and simulates a power loss, like [`lose_power`]. It has two more options, for the
 /// reruns that find out which lost changes caused a failure.
 ///
-/// If `forced` is given, it dictates the disk model and the lost changes, instead of `model` and `seed`. If
+/// If `forced` is given, it dictates the disk model and the lost changes, instead of `model` and `draw`. If
 /// `description` is given, it receives the number of pending changes and a description of each lost one.
 pub(crate) fn lose_power_with_override(
     mut disk: Disk,
     operations: &[Timed],
     now_ns: u64,
-    (model, seed): (DiskModel, Seed),
+    (model, draw): (DiskModel, Draw),
     (forced, description): Wanted<'_>,
 ) -> Loss {
     let model = forced.map_or(model, |forced| forced.model);
     follow(&mut disk, operations, now_ns, model);
 
     let pending = disk.items(model);
-    let kept = match forced {
-        Some(forced) => forced.kept(&disk, &pending),
-        None => disk.draw(&pending, model, &mut seed.stream()),
+    let kept = match (forced, draw) {
+        (Some(forced), _) => forced.kept(&disk, &pending),
+        (None, Draw::Shared(seed)) => disk.draw(&pending, model, &mut seed.stream()),
+        (None, Draw::PerFile(seed)) => disk.draw_per_file(&pending, model, seed),
     };
     if let Some(description) = description {
         description.describe(&disk, &pending, &kept);

@@ -39,6 +39,7 @@ use crate::{
         sharing::Sharing,
         stall_points::StallPointTable,
         stalls::Stalls,
+        streams::NameCounts,
         trace::{ENTRIES, Entry},
         transcript::Transcript,
         used::Used,
@@ -191,6 +192,12 @@ impl Memory {
     pub fn lookups(&mut self) -> &mut Lookups {
         // SAFETY: the mapping is valid, and no program is running.
         unsafe { &mut (*self.layout()).lookups }
+    }
+
+    /// How often each stable name was given to a process.
+    pub(crate) fn name_counts(&mut self) -> &mut NameCounts {
+        // SAFETY: the mapping is valid, and no program is running.
+        unsafe { &mut (*self.layout()).name_counts }
     }
 
     /// The settings and the state for delaying threads after system calls, as a busy host would.

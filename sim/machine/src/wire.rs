@@ -12,6 +12,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `link` | the delays and faults of the links between machines, and the traffic log |
+//! | `link_random` | the random stream of each link |
 //! | `sockets` | system calls on the real Unix sockets that std does not offer |
 //! | `endpoint` | the wire's state for one socket, including its packets in flight |
 //! | `streams` | TCP: sending and delivering packets |
@@ -31,6 +32,7 @@ mod datagrams;
 mod endpoint;
 mod interfaces;
 mod link;
+mod link_random;
 pub(crate) mod name_server;
 mod name_sessions;
 mod pieces;
@@ -54,15 +56,13 @@ use self::{
     datagrams::Datagram,
     endpoint::{Endpoint, Packet, Timing},
     link::{Links, text_preview},
+    link_random::LinkRandom,
     name_server::NameServer,
     name_sessions::DnsSession,
     sockets::{HangupWatcher, TouchedSockets},
 };
 use crate::{
-    kernel::{
-        net::{FILL_BYTES, HOSTS, Kind, Protocol, Socket},
-        random::Random,
-    },
+    kernel::net::{FILL_BYTES, HOSTS, Kind, Protocol, Socket},
     memory::Memory,
     payloads::{Channel, Payloads},
 };
@@ -73,9 +73,6 @@ const COALESCE_NS: u64 = 90_000;
 
 /// Stands in for the time of the next arrival while no packet or datagram is in flight. No run ever reaches it.
 const NO_ARRIVAL_NS: u64 = u64::MAX - 1;
-
-/// Mixed into the run's seed to give the wire its own random stream. It spells "wire" in ASCII.
-const SEED_SALT: u64 = 0x7769_7265;
 
 /// The simulated network of a cluster. It moves data between the sockets of programs, and applies the delays and faults
 /// of each [`Link`].
@@ -95,7 +92,7 @@ pub struct Wire {
     datagrams: BTreeMap<(u64, u64), Datagram>,
     /// The sequence number of the latest datagram. It orders datagrams that arrive at the same time.
     datagram_sequence: u64,
-    random: Random,
+    pub(crate) random: LinkRandom,
     links: Links,
     /// The TCP segment size: a longer write between two machines arrives in several pieces. Zero turns this off.
     segment_bytes: u64,
@@ -162,7 +159,7 @@ impl Wire {
             deliveries: BTreeSet::new(),
             datagrams: BTreeMap::new(),
             datagram_sequence: 0,
-            random: Random::new(seed ^ SEED_SALT),
+            random: LinkRandom::shared(seed),
             links: Links::new(),
             segment_bytes: 0,
             orders_resets: false,

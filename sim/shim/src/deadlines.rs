@@ -35,7 +35,7 @@ const SPURIOUS_SEEDS_ONE_IN: u64 = 3;
 /// Stalls a new thread or process before its first system call, with a chance of two in three. Otherwise a short job
 /// would always finish before its parent starts to wait for it.
 pub fn maybe_start_late(task: &mut Task) {
-    let seed = mix(!task.kernel.settings.seed, task.thread().tid.into());
+    let seed = mix(!task.kernel.settings.seed, task.schedule().thread_key().into());
     let mut random = Random::new(seed);
     if task.delays.longest_ns >= WAIT_NS_MIN && !random.one_in(3) && task.delays.admit(seed, seed) {
         let now_ns = task.now_ns();
@@ -82,7 +82,7 @@ pub fn maybe_stall_past_deadline(task: &mut Task, here: JournalEntry) {
     }
 
     // Most threads stall at their first opportunity. One in four gets some or all of its work done first.
-    let thread_seed = mix(seed, here.tid.into());
+    let thread_seed = mix(seed, task.schedule().thread_key().into());
     let one_in = if Random::new(thread_seed).one_in(4) { 8 } else { 1 };
     if Random::new(mix(thread_seed, here.at_ns)).one_in(one_in) && task.delays.admit(seed, thread_seed) {
         task.delays.deadline.has_stalled = true;
@@ -112,7 +112,7 @@ pub fn wakes_spuriously(task: &mut Task) -> bool {
 fn choose_wait(task: &mut Task, wait_kind: usize) -> Option<u64> {
     let seed = task.kernel.settings.seed;
     let slot = task.schedule().holder;
-    let tid = task.thread().tid;
-    let mut random = task.delays.sample_call(seed, (slot, tid), wait_kind, FIRST_WAIT_PERCENT)?;
+    let key = task.schedule().thread_key();
+    let mut random = task.delays.sample_call(seed, (slot, key), wait_kind, FIRST_WAIT_PERCENT)?;
     Some(random.draw())
 }

@@ -104,8 +104,8 @@ fn choose_delay(task: &mut Task, call: usize) -> u64 {
     }
     let seed = task.kernel.settings.seed;
     let slot = task.schedule().holder;
-    let tid = task.thread().tid;
-    let delay_ns = task.delays.choose_delay_ns(seed, (slot, tid), call);
+    let key = task.schedule().thread_key();
+    let delay_ns = task.delays.choose_delay_ns(seed, (slot, key), call);
     if delay_ns > 0 {
         record_delay(task, call, delay_ns);
     }

@@ -59,6 +59,8 @@
 //! | `version` | the fixes that each kernel version includes |
 //! | `call` | the numbers and names of system calls |
 //! | `random` | a random number generator |
+//! | `sources` | the seed of each source of variation, such as thread order or random bytes |
+//! | `streams` | the stable names and the random streams of machines, processes and threads |
 //! | `bits` | iterates over bit masks |
 
 mod bits;
@@ -92,9 +94,13 @@ pub mod schedule;
 pub mod sharing;
 pub mod signal;
 #[doc(hidden)]
+pub mod sources;
+#[doc(hidden)]
 pub mod stall_points;
 #[doc(hidden)]
 pub mod stalls;
+#[doc(hidden)]
+pub mod streams;
 pub mod test_host;
 pub mod timer;
 pub mod trace;
@@ -157,6 +163,9 @@ pub struct Layout {
     /// The file ranges that are allocated but not written.
     #[doc(hidden)]
     pub extents: extents::Extents,
+    /// How often each stable name was given to a process.
+    #[doc(hidden)]
+    pub name_counts: streams::NameCounts,
     /// The settings, state and journal of thread stalls.
     #[doc(hidden)]
     pub stalls: stalls::Stalls,
@@ -201,7 +210,7 @@ pub struct Shared {
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Settings {
-    /// The seed of every random choice.
+    /// The seed of every random choice. In a cluster with separate streams, it is the seed of the thread order only.
     pub seed: u64,
     /// On average, one in this many calls preempts the running thread. Zero turns this random preemption off.
     pub preempt: u64,
@@ -385,7 +394,7 @@ pub struct Kernel {
     pub settings: Settings,
     /// The threads, processes and timers, and the simulated time.
     pub schedule: Schedule,
-    /// The source of the random bytes that programs request.
+    /// The source of the random bytes that programs request, unless each thread has its own stream.
     pub random: Random,
     /// The hash and the count of all calls so far.
     pub trace: Trace,

@@ -41,7 +41,7 @@ pub fn are_enabled(task: &Task) -> bool {
 /// its very first call and before `exit_group`, and `clone` may exempt it from stalls until it next blocks.
 #[allow(non_upper_case_globals)]
 pub fn before_call(task: &mut Task) {
-    let thread_seed = mix(task.kernel.settings.seed, task.thread().tid.into());
+    let thread_seed = mix(task.kernel.settings.seed, task.schedule().thread_key().into());
     // Two threads in three are in the majority. The rules below treat the others in the opposite way.
     let is_in_majority = !Random::new(thread_seed).one_in(3);
     if core::mem::take(&mut frames::thread_state(task).is_new) {

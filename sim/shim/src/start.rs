@@ -65,7 +65,9 @@ unsafe extern "C" fn start(stack: Ptr<usize>, image_fd: i32, is_first: bool) {
     }
 
     apply_execve_to_model(task);
-    let LoadAddresses { entry, loader_base } = rewrite_auxv(task, stack).expect("the kernel made the stack");
+    let LoadAddresses { entry, loader_base, random } = rewrite_auxv(task, stack).expect("the kernel made the stack");
+    name_process(task, is_first);
+    random.fill(|bytes| task.kernel.random_bytes().fill(bytes)).expect("the kernel made the stack");
     mapped_code::patch_program(task, entry, loader_base);
     if is_first {
         seccomp::install();
@@ -124,15 +126,48 @@ fn apply_execve_to_model(task: &mut Task) {
     calls::net::deliver_bulk_close_locally(task);
 }
 
+/// Names the process after its new executable, which restarts its random streams. If `is_first` is true, the harness
+/// has already chosen that name.
+fn name_process(task: &mut Task, is_first: bool) {
+    if task.schedule().seeds().is_none() {
+        return;
+    }
+    // The buffer is small, because this code runs on the program's stack.
+    let mut buffer = [0; 32];
+    let file_name = read_file_name(task.local.startup_paths.program, &mut buffer);
+    if !is_first {
+        let name = task.kernel.schedule.name_after_execve(file_name);
+        let name = task.name_counts.numbered(name);
+        let slot = task.schedule().holder;
+        task.schedule().name_program(slot, name);
+    }
+}
+
+/// Copies the last component of a path into `buffer`, and returns as much of it as fits.
+fn read_file_name(path: Ptr<u8>, buffer: &mut [u8]) -> &[u8] {
+    let mut length = 0;
+    for byte in (0..).map_while(|index| path.element(index).load().ok().filter(|byte| *byte != 0)) {
+        if byte == b'/' {
+            length = 0;
+        } else if length < buffer.len() {
+            buffer[length] = byte;
+            length += 1;
+        }
+    }
+    &buffer[..length]
+}
+
 /// The addresses at which the real kernel loaded a new program, according to the auxiliary vector.
 struct LoadAddresses {
     /// The program's entry point (`AT_ENTRY`).
     entry: usize,
     /// The base address of the dynamic loader (`AT_BASE`), or zero for a statically linked program.
     loader_base: usize,
+    /// The random bytes on the stack (`AT_RANDOM`), which the caller must replace.
+    random: Bytes,
 }
 
-/// Replaces the host-dependent and random entries in a new program's auxiliary vector with simulated ones. `stack` is
+/// Replaces the host-dependent entries in a new program's auxiliary vector with simulated ones. `stack` is
 /// the initial stack pointer. Returns the load addresses that it finds in the vector.
 fn rewrite_auxv(task: &mut Task, stack: Ptr<usize>) -> Result<LoadAddresses> {
     // Skip `argc`, the arguments and their terminating null, and then the environment.
@@ -143,16 +178,17 @@ fn rewrite_auxv(task: &mut Task, stack: Ptr<usize>) -> Result<LoadAddresses> {
 
     let mut entry = 0;
     let mut loader_base = 0;
+    let mut random = Bytes::ZERO;
     loop {
         // The cursor points to the word just before the next entry.
         let kind = cursor.element(1);
         let value = cursor.element(2);
         match kind.load()? {
-            AT_NULL => return Ok(LoadAddresses { entry, loader_base }),
+            AT_NULL => return Ok(LoadAddresses { entry, loader_base, random }),
             AT_ENTRY => entry = value.load()?,
             AT_BASE => loader_base = value.load()?,
             AT_EXECFN => task.local.startup_paths.program = value.cast().load()?,
-            AT_RANDOM => Bytes { at: value.cast().load()?, length: 16 }.fill(|bytes| task.kernel.random.fill(bytes))?,
+            AT_RANDOM => random = Bytes { at: value.cast().load()?, length: 16 },
             other => {
                 if let Some(fixed) = fixed_auxv_value(other) {
                     value.store(fixed)?;

@@ -48,6 +48,7 @@ use crate::{
         sharing::Sharing,
         stall_points::StallPointTable,
         stalls::Stalls,
+        streams::NameCounts,
         trace::{ENTRIES, Entry},
         transcript::Transcript,
         used::Used,
@@ -100,6 +101,8 @@ pub struct Task<'a> {
     pub delays: ModelField<Delays, { offset_of!(Layout, delays) }>,
     /// The file ranges that are allocated but not written.
     pub extents: ModelField<Extents, { offset_of!(Layout, extents) }>,
+    /// How often each stable name was given to a process.
+    pub name_counts: ModelField<NameCounts, { offset_of!(Layout, name_counts) }>,
     /// The settings, current selection and journal of thread stalls.
     pub stalls: ModelField<Stalls, { offset_of!(Layout, stalls) }>,
     /// The table of all stall points, the instructions before which a thread can stall.
@@ -202,6 +205,7 @@ impl<'a> Task<'a> {
             crash: ModelField::NEW,
             delays: ModelField::NEW,
             extents: ModelField::NEW,
+            name_counts: ModelField::NEW,
             stalls: ModelField::NEW,
             stall_points: ModelField::NEW,
             sharing: ModelField::NEW,

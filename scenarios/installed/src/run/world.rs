@@ -36,6 +36,7 @@ use harness::{RunOptions, Seed, plan::Nanos, recorder::halt::halt};
 use machine::{
     BootOptions, Program,
     cluster::{Cluster, HostId, ProgramId},
+    kernel::sources::{Seeds, Source},
 };
 
 use self::workload::WorkloadStates;
@@ -357,7 +358,10 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let project_entries = project_entries(&plan.setup)?;
 
     let seed = Seed::new(plan.seed).split("machines");
-    let stream = &mut seed.split("order").stream();
+    let seeds = Seeds::new(seed.value());
+    let order_seed =
+        if kernel::has_separate_streams(&plan.knobs) { Seed::new(seeds.get(Source::ThreadOrder)) } else { seed };
+    let stream = &mut order_seed.split("order").stream();
     let intervals = if machines.system.has_servers() { SERVER_PREEMPTION_INTERVALS } else { TEST_PREEMPTION_INTERVALS };
     let options = BootOptions {
         seed: seed.value(),
@@ -368,6 +372,7 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
 
     let mut cluster = Cluster::new(options, &project_entries)?;
     cluster.set_kernel_version(kernel::version(&plan.knobs));
+    cluster.set_seeds(seeds);
     if kernel::has_epoll_wakes(&plan.knobs) {
         cluster.wake_at_epoll_ctl();
     }

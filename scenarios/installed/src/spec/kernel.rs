@@ -83,6 +83,11 @@ pub fn has_long_holds(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) >= Fix::LongHolds.version()
 }
 
+/// Whether the plan's kernel version gives each source of variation its own seed, and each program its own streams.
+pub fn has_separate_streams(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) >= Fix::SeparateStreams.version()
+}
+
 /// Whether a node's `once` command, which prepares its initial disk, runs with its clock at the system file's `date`.
 /// Up to release 0.5.0, it did so only in an image.
 pub fn once_has_date(plan_knobs: &Knobs) -> bool {

@@ -10,7 +10,7 @@ use super::{Cluster, HostId, Remover, file_names::FileNames, removals::RecentRem
 use crate::{
     DISK, ErrorContext as _, MachineError, attributes,
     disk::{Disk, Timed},
-    kernel::{net, user},
+    kernel::{net, sources::Source, user},
     root::per_machine::{MachineDirs, WRITABLE_DIRS},
 };
 
@@ -50,6 +50,7 @@ impl Cluster {
         });
         self.install_disk(host, Disk::new(0), &Remover::OtherDisk)?;
         self.wire.hosts = host + 1;
+        self.start_machine_streams(host);
         self.name_hosts(Vec::new())?;
         Ok(host)
     }
@@ -120,7 +121,8 @@ impl Cluster {
     /// Writes a machine's `boot_id` and boot time to its synthetic `/proc`.
     pub(super) fn write_boot_info(&mut self, host: HostId) -> Result<(), MachineError> {
         let boot_time_ns = self.memory.net().clocks[host as usize].boot_time_ns();
-        self.private_files(host).write_boot_files(self.seed, boot_time_ns).context("make the files of /proc")
+        let seed = self.source_seed(Source::RandomBytes);
+        self.private_files(host).write_boot_files(seed, boot_time_ns).context("make the files of /proc")
     }
 
     /// Returns the TCP ports on which a machine's programs are listening, in ascending order.

@@ -1,11 +1,10 @@
 //! Simulates a power loss and the following boot of a machine, and gives access to the current contents of its disk.
 
-use seeds::Seed;
-
 use super::{Cluster, HostId, Remover, machines::Host};
 use crate::{
     MachineError,
-    disk::{self, DiskModel, Image},
+    disk::{self, DiskModel, Draw, Image},
+    kernel::sources::Source,
     record::Operation,
 };
 
@@ -33,14 +32,14 @@ impl Cluster {
         self.wire.down.insert(host);
 
         let now_ns = self.now_ns();
-        let seed = self.power_loss_seed(host, draw);
+        let draw = self.power_loss_draw(host, draw);
         let Host { name, disk, operations, .. } = &mut self.hosts[host as usize];
         let operations = disk::seen(operations.drain(..), self.syncs_do_nothing);
         // To explain a failure, a rerun may override what each power loss loses. A kill loses nothing, so it is exempt.
         let loss_override = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
         let disk_time_ns = self.date.to_disk_time(now_ns);
         let loss =
-            disk::lose_power_with_override(disk.clone(), &operations, disk_time_ns, (model, seed), loss_override);
+            disk::lose_power_with_override(disk.clone(), &operations, disk_time_ns, (model, draw), loss_override);
         let unsynced = loss.kept.len();
         let lost = loss.lost();
 
@@ -52,10 +51,12 @@ impl Cluster {
     /// Returns the seed that picks which unsynced changes a machine's power loss discards. It depends on the caller's
     /// number `draw`, or on the boot count if `draw` is zero. It does not depend on the time, so a plan often fails in
     /// the same way after some of its steps are removed.
-    pub(super) fn power_loss_seed(&self, host: HostId, draw: u64) -> Seed {
+    pub(super) fn power_loss_draw(&mut self, host: HostId, draw: u64) -> Draw {
+        let seed = self.source_seed(Source::Disk);
         let Host { name, boots, .. } = &self.hosts[host as usize];
-        let seed = self.seed.split("power").split(name.as_str());
-        if draw == 0 { seed.split(u64::from(*boots)) } else { seed.split("draw").split(draw) }
+        let seed = seed.split("power").split(name.as_str());
+        let seed = if draw == 0 { seed.split(u64::from(*boots)) } else { seed.split("draw").split(draw) };
+        self.loss_draw(seed)
     }
 
     /// Restores a machine's power, and restarts its monotonic clock. The caller must start its programs again. Does

@@ -108,6 +108,7 @@ impl Cluster {
         schedule.holder = thread;
         schedule.harness_ns = schedule.now_ns + 1;
 
+        self.start_program_streams(host, thread);
         self.memory.used_files().label(process, std::mem::take(&mut self.next_labels));
         let users = self.memory.users();
         users.identities[process as usize] = identity;

@@ -63,8 +63,9 @@ impl Cluster {
 
         let loss_ns = past.date_offset_ns + at_ns;
         let performed = past.operations.partition_point(|(operation_ns, _)| *operation_ns <= loss_ns);
-        let seed = self.power_loss_seed(host, draw);
-        let loss = disk::lose_power(past.disk.clone(), &past.operations[..performed], loss_ns, model, seed);
+        let draw = self.power_loss_draw(host, draw);
+        let operations = &past.operations[..performed];
+        let loss = disk::lose_power_with_override(past.disk.clone(), operations, loss_ns, (model, draw), (None, None));
         self.install_disk(host, loss.after, &Remover::PowerLoss)
     }
 }

@@ -15,6 +15,7 @@ use super::{Cluster, HostId, initial_files::OwnersByPath};
 use crate::{
     ErrorContext as _, MachineError, attributes,
     disk::{self, Disk, DiskModel, Timed},
+    kernel::sources::Source,
     record::Operation,
 };
 
@@ -95,13 +96,14 @@ impl Cluster {
             let Share { disk, operations, owners, .. } = self.roots.shares.remove(index);
             let operations = disk::seen(operations.into_iter(), self.syncs_do_nothing);
             let boots = self.hosts[host as usize].boots;
-            let seed = self.seed.split("power").split(name.as_str()).split(u64::from(boots));
+            let seed = self.source_seed(Source::Disk).split("power").split(name.as_str()).split(u64::from(boots));
+            let draw = self.loss_draw(seed);
             let loss_override = self.losses.begin(&name, now_ns);
             let loss = disk::lose_power_with_override(
                 disk,
                 &operations,
                 self.date.to_disk_time(now_ns),
-                (model, seed),
+                (model, draw),
                 loss_override,
             );
             unsynced += loss.kept.len();

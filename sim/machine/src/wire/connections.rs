@@ -62,14 +62,14 @@ impl Wire {
     /// retransmits the request later.
     pub(super) fn handle_syn(&mut self, client: u32, sent_ns: u64, memory: &mut Memory) -> io::Result<()> {
         let now_ns = memory.kernel().schedule.now_ns;
-        let Socket { local: from, peer: to, .. } = memory.net().sockets[client as usize];
+        let Socket { host: client_host, local: from, peer: to, .. } = memory.net().sockets[client as usize];
         if self.is_dns_over_tcp(to, memory) {
             return self.accept_dns_session(client, memory);
         }
 
         let net = memory.net();
         let host = net.sockets[client as usize].other_host().unwrap_or(0);
-        let pick_listener = |count| self.random.below(count);
+        let pick_listener = |count| self.random.link(client_host, host).below(count);
         let Some(listener) = net.receiver(host, Protocol::Stream, from, to, pick_listener) else {
             self.send_packet(client, now_ns, Packet::Refusal, memory);
             return Ok(());

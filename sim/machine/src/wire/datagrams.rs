@@ -92,11 +92,11 @@ impl Wire {
         let from_host = sender.host;
         for to_host in to_hosts {
             let link = self.links.get(from_host, to_host);
-            let arrival_ns = link.schedule_arrival(sent_ns, data.len() as u64, &mut self.random);
+            let arrival_ns = link.schedule_arrival(sent_ns, data.len() as u64, self.random.link(from_host, to_host));
             let datagram =
                 Datagram { sent_ns, from_host, to_host, from, to, is_loopback_multicast, data: data.clone() };
-            if to_host != from_host && chance_ppm(self.duplicate_ppm, &mut self.random) {
-                let delay_ns = self.random.below(DUPLICATE_DELAY_NS_MAX);
+            if to_host != from_host && chance_ppm(self.duplicate_ppm, self.random.link(from_host, to_host)) {
+                let delay_ns = self.random.link(from_host, to_host).below(DUPLICATE_DELAY_NS_MAX);
                 self.enqueue_datagram(arrival_ns + delay_ns, datagram.clone());
             }
             self.enqueue_datagram(arrival_ns, datagram);
@@ -115,7 +115,7 @@ impl Wire {
         let Some(((arrival_ns, _), datagram)) = self.datagrams.pop_first() else { return };
         let Datagram { sent_ns, from_host, to_host, from, to, is_loopback_multicast, data } = datagram;
         let size = data.len() as u64;
-        let is_lost = self.links.get(from_host, to_host).drops_packet(&mut self.random)
+        let is_lost = self.links.get(from_host, to_host).drops_packet(self.random.link(from_host, to_host))
             || self.down.contains(&to_host)
             || to_host >= self.hosts;
         self.count_message(from_host, to_host, size, !is_lost);

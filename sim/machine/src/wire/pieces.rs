@@ -41,7 +41,7 @@ impl Wire {
         if boundaries == 0 || from == to {
             return packet;
         }
-        let first_bytes = (1 + self.random.below(boundaries)) * self.segment_bytes;
+        let first_bytes = (1 + self.random.link(from, to).below(boundaries)) * self.segment_bytes;
         let (first, rest) = match packet {
             Packet::Buffered { bytes, writes } => (
                 Packet::Buffered { bytes: first_bytes, writes },
@@ -55,9 +55,9 @@ impl Wire {
         };
 
         // The gap counts from the scheduled arrival instead of from now, so that the gaps of many writes don't add up.
-        let arrival_ns = timing.arrival_ns + GAP_NS_MIN + self.random.below(GAP_JITTER_NS);
+        let arrival_ns = timing.arrival_ns + GAP_NS_MIN + self.random.link(from, to).below(GAP_JITTER_NS);
         let later = Timing { arrival_ns, ..timing };
-        let breaks_connection = self.links.get(from, to).breaks_connection(&mut self.random);
+        let breaks_connection = self.links.get(from, to).breaks_connection(self.random.link(from, to));
         if let Some(endpoint) = self.endpoint(slot) {
             endpoint.in_flight.push_front((later, rest));
             if breaks_connection {

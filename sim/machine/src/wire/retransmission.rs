@@ -24,7 +24,7 @@ impl Wire {
     pub(super) fn cross_link(&mut self, slot: u32, from: u32, to: Option<u32>, packet: &Packet, now_ns: u64) -> bool {
         let Some(to) = to else { return false };
         let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return true };
-        if endpoint.is_forgotten || self.links.get(from, to).drops_packet(&mut self.random) {
+        if endpoint.is_forgotten || self.links.get(from, to).drops_packet(self.random.link(from, to)) {
             return false;
         }
 

@@ -67,8 +67,11 @@ impl Wire {
     pub(super) fn send_packet(&mut self, slot: u32, sent_ns: u64, packet: Packet, memory: &mut Memory) {
         let socket = &memory.net().sockets[slot as usize];
         let to = socket.other_host().unwrap_or(socket.host);
-        let arrival_ns =
-            self.links.get(socket.host, to).schedule_arrival(sent_ns, packet.data_bytes(), &mut self.random);
+        let arrival_ns = self.links.get(socket.host, to).schedule_arrival(
+            sent_ns,
+            packet.data_bytes(),
+            self.random.link(socket.host, to),
+        );
         let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return };
         let arrival_ns = arrival_ns.max(endpoint.last_arrival_ns);
         endpoint.last_arrival_ns = arrival_ns;

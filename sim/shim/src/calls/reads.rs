@@ -46,7 +46,7 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
     // `/dev/random` and `/dev/urandom` return bytes from the run's seeded stream.
     if record::is_system_file(task, &stat, task.kernel.settings.random) {
         for part in buffers.parts() {
-            part.fill(|bytes| task.kernel.random.fill(bytes))?;
+            part.fill(|bytes| task.kernel.random_bytes().fill(bytes))?;
         }
         return Ok(buffers.length());
     }

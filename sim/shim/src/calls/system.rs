@@ -24,7 +24,7 @@ pub fn sysinfo(task: &mut Task, out: Ptr<Sysinfo>) -> Result<()> {
 
 /// Fills the buffer from the run's seeded random stream.
 pub fn getrandom(task: &mut Task, out: Bytes, _: Flags<{ GRND_NONBLOCK | GRND_RANDOM | GRND_INSECURE }>) -> Result {
-    out.fill(|bytes| task.kernel.random.fill(bytes))?;
+    out.fill(|bytes| task.kernel.random_bytes().fill(bytes))?;
     Ok(out.length)
 }
 

@@ -62,6 +62,7 @@ fn spawn(task: &mut Task, request: CloneArgs) -> Result {
 
     let slot = if is_thread { task.schedule().add_thread(parent_process) } else { task.schedule().add_process() };
     let Some(slot) = slot else { turn::table_full(task, Table::Threads) };
+    task.schedule().name_child(slot);
     let child_process = task.schedule().threads[slot as usize].process;
     if is_thread {
         task.local.stall_points.on_thread_created();

@@ -105,8 +105,8 @@ pub(crate) struct Deadline {
 /// How often one thread has made each call. The chance of a delay falls as these counts grow.
 #[repr(C)]
 struct CallCounts {
-    /// The ID of the thread that the counts belong to. They are reset when another thread reuses the slot.
-    tid: u32,
+    /// The `Schedule::thread_key` of the thread that the counts belong to. They are reset when that changes.
+    thread_key: u32,
     /// The count for each system call number and pseudo call number.
     by_call: [u32; SYSCALL_NUMBER_LIMIT + PSEUDO_CALLS],
 }
@@ -114,12 +114,12 @@ struct CallCounts {
 impl Delays {
     /// Decides whether to delay a thread after a call, and counts the call if the thread is a slow one. Returns the
     /// delay in nanoseconds, or zero for none.
-    pub(crate) fn choose_delay_ns(&mut self, seed: u64, (slot, tid): (u32, u32), call: usize) -> u64 {
-        let thread_hash = mix(seed, tid.into());
+    pub(crate) fn choose_delay_ns(&mut self, seed: u64, (slot, key): (u32, u32), call: usize) -> u64 {
+        let thread_hash = mix(seed, key.into());
         if !Random::new(thread_hash).one_in(SLOW_THREAD_ONE_IN) {
             return 0;
         }
-        let Some(mut random) = self.sample_call(seed, (slot, tid), call, self.percent) else { return 0 };
+        let Some(mut random) = self.sample_call(seed, (slot, key), call, self.percent) else { return 0 };
 
         let location_hash = mix(thread_hash, call as u64);
         let delay_hash = random.draw();
@@ -136,20 +136,20 @@ impl Delays {
     pub(crate) fn sample_call(
         &mut self,
         seed: u64,
-        (slot, tid): (u32, u32),
+        (slot, key): (u32, u32),
         call: usize,
         percent: u64,
     ) -> Option<Random> {
         let counts = &mut self.call_counts[slot as usize];
-        if counts.tid != tid {
-            counts.tid = tid;
+        if counts.thread_key != key {
+            counts.thread_key = key;
             counts.by_call.fill(0);
         }
         let count = &mut counts.by_call[call % (SYSCALL_NUMBER_LIMIT + PSEUDO_CALLS)];
         *count = count.saturating_add(1);
         let count = *count;
 
-        let call_hash = [tid.into(), call as u64, count.into()].into_iter().fold(seed, mix);
+        let call_hash = [key.into(), call as u64, count.into()].into_iter().fold(seed, mix);
         let mut random = Random::new(call_hash);
         let is_chosen = random.below(100 * u64::from(count.min(CALL_COUNT_MAX))) < percent;
         is_chosen.then_some(random)

@@ -152,9 +152,13 @@ impl Kernel {
     pub fn sync_end_ns(&mut self, has_work: bool) -> u64 {
         let now_ns = self.schedule.now_ns;
         let mean_ns = if has_work { self.pace.sync_ns } else { 0 };
-        // The jitter is a hash of the start time, so it consumes no number from a random stream.
-        let time_hash = now_ns.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24;
-        let end_ns = now_ns + mean_ns / 2 + time_hash % mean_ns.max(1);
+        let jitter_ns = match self.schedule.sync_stream() {
+            _ if mean_ns == 0 => 0,
+            Some(stream) => stream.below(mean_ns),
+            // A hash of the start time consumes no number from a shared stream.
+            None => (now_ns.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24) % mean_ns,
+        };
+        let end_ns = now_ns + mean_ns / 2 + jitter_ns;
 
         let stalled_until_ns = self.pace.stalled_until_ns.get(self.schedule.host() as usize).copied().unwrap_or(0);
         end_ns.max(stalled_until_ns)

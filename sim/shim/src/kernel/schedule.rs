@@ -4,9 +4,11 @@
 //! call, and at some other calls, it passes the turn to a thread that the seed chooses. Each call advances the
 //! simulated time a little, and when all threads are blocked, the time jumps to the next timer.
 //!
-//! `thread` defines the state of a thread, and `switching` decides when to switch threads and to which one. Sibling
-//! modules, such as `process`, `futex`, `signal` and `timer`, add more methods to [`Schedule`].
+//! `thread` defines the state of a thread, and `switching` decides when to switch threads and to which one. `lottery`
+//! makes that choice if threads have their own random streams. Sibling modules, such as `process`, `futex`, `signal`
+//! and `timer`, add more methods to [`Schedule`].
 
+mod lottery;
 mod switching;
 mod thread;
 
@@ -17,6 +19,7 @@ use super::{
     queues::{Queue, Queues},
     random::Random,
     signal::{NOTICES, Notice},
+    streams::Streams,
     timer::{ALARMS, Alarm},
 };
 use crate::abi::SECOND_NS;
@@ -111,8 +114,10 @@ pub struct Schedule {
     pub switches: u64,
     /// The number of consecutive scheduling attempts in which only yielded threads were left, and none was chosen.
     idle_yields: u32,
-    /// The source of all scheduling decisions.
-    random: Random,
+    /// The stream for the scheduling decisions that none of `streams` makes.
+    pub(super) random: Random,
+    /// The random streams of the machines, processes and threads.
+    pub(super) streams: Streams,
     /// On average, one in this many calls preempts the running thread. Zero turns this random preemption off.
     preempt_one_in: u64,
     /// Whether random threads are starved for a while, by running them only when no other thread can run.
@@ -176,6 +181,7 @@ impl Schedule {
             switches: 0,
             idle_yields: 0,
             random: Random::new(seed ^ SCHEDULE_SEED_SALT),
+            streams: Streams::UNUSED,
             preempt_one_in: preempt,
             starves_threads: starve,
             next_starvation_ns: 0,
@@ -338,9 +344,9 @@ impl Schedule {
         });
     }
 
-    /// Returns a random number below `count` from the scheduler's stream, for a choice that Linux leaves unspecified.
+    /// Returns a random number below `count` for a choice about the order of threads that Linux leaves unspecified.
     pub fn below(&mut self, count: usize) -> usize {
-        self.random.below(count as u64) as usize
+        self.order_stream().below(count as u64) as usize
     }
 }
 

@@ -56,6 +56,8 @@ fixes! {
     FilesBeforeDate => 3;
     /// A count of jumps ends the time slice of a thread that computes, so real time never affects a run.
     JumpCounter => 4;
+    /// In a cluster, each source of variation has its own seed, and each thread, link and file its own random stream.
+    SeparateStreams => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

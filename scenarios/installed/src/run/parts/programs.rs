@@ -35,6 +35,20 @@ pub enum Owner {
     Harness,
 }
 
+impl Owner {
+    /// Returns the role of one of this owner's programs, from which its random streams derive. A server, a client or a
+    /// test keeps its role if its command is edited. Other commands have only their text to tell them apart.
+    fn role(self, program: &Program) -> String {
+        match (self, &program.arguments[..]) {
+            (Self::Server(_), _) => "server".to_owned(),
+            (Self::Client(ClientId { workload, position }), _) => format!("client {position} of {workload}"),
+            (Self::Workload(name), _) => format!("workload {name}"),
+            (Self::Harness, [option, script]) if option == "-c" => format!("command {script}"),
+            (Self::Harness, _) => "command".to_owned(),
+        }
+    }
+}
+
 /// Identifies a client program among those of all workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientId {
@@ -150,6 +164,7 @@ impl Programs {
         let id = match launch {
             Launch::Forked(id) => id,
             Launch::Direct | Launch::WithNewServer(_) => {
+                core.cluster.set_next_role(&owner.role(program));
                 let started = core.cluster.start_as(host as HostId, &prepared, user);
                 started.map_err(|error| self.containers.start_error(core, host, &prepared, error))?
             }

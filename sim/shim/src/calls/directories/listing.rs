@@ -14,7 +14,7 @@ use crate::{
         limits, overlays,
         proc::{self, Listing},
     },
-    kernel::full::DIRECTORY_ENTRIES_MAX,
+    kernel::{full::DIRECTORY_ENTRIES_MAX, sources::Source},
     prelude::*,
 };
 
@@ -74,7 +74,7 @@ pub fn getdents64(task: &mut Task, fd: Fd, buffer: Ptr<u8>, capacity: u32) -> Re
     let is_on_disk = record::is_on_disk(task, &stat);
     let is_in_proc = proc_listing.is_some();
     let is_in_overlay = overlays::is_overlay_file(task, &stat);
-    let seed = if is_on_disk { task.kernel.settings.seed } else { 0 };
+    let seed = if is_on_disk { task.kernel.seed(Source::DirectoryOrder) } else { 0 };
     let sort_key = |name: &[u8]| {
         if is_in_proc && let Some(pid) = proc::parse_number(name) {
             // PIDs keep their numeric order, after `.` and `..`.

@@ -99,7 +99,7 @@ pub fn open_uptime(task: &mut Task) -> Result<Fd> {
 /// Generates `/proc/sys/kernel/random/uuid` from the run's seeded random stream.
 pub fn open_uuid(task: &mut Task) -> Result<Fd> {
     open_generated(|out| {
-        out.write_bytes(&random::uuid(&mut task.kernel.random));
+        out.write_bytes(&random::uuid(task.kernel.random_bytes()));
         Ok(())
     })
 }

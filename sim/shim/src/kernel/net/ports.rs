@@ -66,6 +66,12 @@ impl Net {
         true
     }
 
+    /// Chooses where in the range every machine starts to assign ephemeral ports. The seed zero selects its start.
+    #[doc(hidden)]
+    pub fn seed_ephemeral_ports(&mut self, seed: u64) {
+        self.last_ephemeral_ports.fill((seed % u64::from(EPHEMERAL_PORTS)) as u16);
+    }
+
     /// Picks the next ephemeral port to which the socket in `slot` can bind. Each machine cycles through the range.
     fn take_ephemeral_port(&mut self, slot: u32, ip: u128) -> Option<u16> {
         let host = self.sockets[slot as usize].host as usize;

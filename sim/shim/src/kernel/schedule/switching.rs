@@ -34,7 +34,7 @@ const SPIN_SLEEP_DOUBLINGS_MAX: u32 = 8;
 const TIME_SLICE_NS: u64 = 1_000_000;
 
 /// The mean simulated time for which one random set of threads is starved, before the scheduler picks the next set.
-const STARVATION_PERIOD_MEAN_NS: u64 = 2_000_000;
+pub(super) const STARVATION_PERIOD_MEAN_NS: u64 = 2_000_000;
 
 impl Schedule {
     /// Returns whether the running thread is preempted at the end of its system call, either at random or because its
@@ -44,7 +44,10 @@ impl Schedule {
     /// lost update in 23 of 400 runs of a test program, compared with none otherwise. But it cost up to two thirds of
     /// the speed, and was not tried on real programs.
     pub fn preempts(&mut self) -> bool {
-        self.is_slice_over() || (self.threads_used > 1 && self.random.one_in(self.preempt_one_in))
+        let one_in = self.preempt_one_in;
+        // A thread with its own stream always draws, so that its choices do not depend on when other programs start.
+        let draws = self.threads_used > 1 || self.streams.seeds.is_some();
+        self.is_slice_over() || (draws && self.order_stream().one_in(one_in))
     }
 
     /// Returns whether the running thread must let others run although it has not blocked. That is the case if the
@@ -113,11 +116,17 @@ impl Schedule {
     /// picked only if there is no other.
     fn pick_ready_thread(&mut self) -> Option<u32> {
         if self.starves_threads && self.now_ns >= self.next_starvation_ns {
-            self.start_starvation_period();
+            match self.seeds() {
+                Some(seeds) => self.starve_by_name(seeds),
+                None => self.start_starvation_period(),
+            }
         }
         for include_starved in [false, true] {
             let count = self.eligible_threads(include_starved).count();
             if count > 0 {
+                if self.streams.seeds.is_some() {
+                    return self.pick_in_rounds(count, include_starved);
+                }
                 let nth = self.below(count);
                 return self.eligible_threads(include_starved).nth(nth);
             }
@@ -127,7 +136,7 @@ impl Schedule {
 
     /// Returns the slots of the ready threads whose process is not stopped and whose machine is not paused. Threads
     /// that the scheduler is currently starving are left out unless `include_starved` is true.
-    fn eligible_threads(&self, include_starved: bool) -> impl Iterator<Item = u32> {
+    pub(super) fn eligible_threads(&self, include_starved: bool) -> impl Iterator<Item = u32> {
         self.queue(Queue::Ready).filter(move |slot| {
             let thread = &self.threads[*slot as usize];
             let process = &self.processes[thread.process as usize];
