@@ -36,6 +36,8 @@ mod review;
 mod spaces;
 pub mod step;
 pub mod vocabulary;
+#[doc(hidden)]
+pub mod written;
 
 #[doc(hidden)]
 pub use self::recorded_failure::RecordedFailure;

@@ -11,7 +11,7 @@ use crate::{
     cases::TestCase,
     evidence::{Evidence, Term},
     failure::{FailureDetails, ReportedFailure},
-    plan::Plan,
+    plan::{Plan, written::WrittenBytes},
     recorder::Record,
     report::RunHistory,
     run::{Ended, Outcome, RunStats, TriggerCount},
@@ -54,6 +54,12 @@ pub struct RunResult {
     /// The rolling hash of the whole trace.
     #[serde(with = "crate::verdict::hex")]
     pub trace_hash: u64,
+    /// Hashes of the bytes that the programs wrote, if the system has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written: Option<WrittenBytes>,
+    /// The labels of the writes whose bytes were different when the plan was run a second time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differing_writes: Vec<String>,
     /// The last events of the run, as text.
     pub last_events: Vec<String>,
     /// A short timeline of the run, as text. Empty unless a checker reported a violation.
@@ -139,15 +145,32 @@ impl RunResult {
     /// Whether `other`, a second run of the same plan, had the same result.
     ///
     /// The `story` field is ignored, because only one of the runs may have collected it. A run that was stopped at a
-    /// real-time limit has no trace hash, so two such runs only need the same fingerprint.
+    /// real-time limit has no trace hash, so two such runs only need the same fingerprint. Different written bytes
+    /// never discard a failure.
     pub(crate) fn is_repeated_by(&self, other: &Self) -> bool {
         let both_lack_trace = self.trace_hash == 0 && other.trace_hash == 0;
         if both_lack_trace && self.verdict.fingerprint == other.verdict.fingerprint {
             return true;
         }
 
-        let without_story = |result: &Self| Self { story: None, ..result.clone() };
-        without_story(self) == without_story(other)
+        let comparable =
+            |result: &Self| Self { story: None, written: None, differing_writes: Vec::new(), ..result.clone() };
+        self.fails_alike_with_different_bytes(other) || comparable(self) == comparable(other)
+    }
+
+    /// Returns the labels of the writes whose bytes differ in `other`, a second run of the same plan.
+    pub(crate) fn writes_differing_from(&self, other: &Self) -> Vec<String> {
+        WrittenBytes::differing_labels(self.written.as_ref(), other.written.as_ref())
+    }
+
+    /// Whether `other`, a second run of the same plan, wrote different bytes, but ended with the same violation.
+    ///
+    /// Such bytes change the trace if their length differs, and the fingerprint if it quotes them. So it is enough
+    /// that one of the two is equal.
+    pub(crate) fn fails_alike_with_different_bytes(&self, other: &Self) -> bool {
+        let is_same_check = self.verdict.class == other.verdict.class && self.verdict.check == other.verdict.check;
+        let is_alike = self.verdict.fingerprint == other.verdict.fingerprint || self.trace_hash == other.trace_hash;
+        self.verdict.class.is_violation() && is_same_check && is_alike && !self.writes_differing_from(other).is_empty()
     }
 
     /// Returns the rule, subject, machine and step of the first failure, or `None` if there is no failure.

@@ -34,6 +34,7 @@
 //! | `limits`, `loops` | end a run that needs too much time or space, and detect endless loops |
 //! | `stacks` | captures the stacks of blocked threads |
 //! | `call_log`, `used_files` | record the system calls of a run, and the host files that it used |
+//! | `written` | reports hashes of the bytes that programs wrote |
 //! | `inputs` | hashes what a run learned about the host's files, for the cache |
 
 mod call_log;
@@ -65,6 +66,7 @@ mod streams;
 mod used_files;
 mod watches;
 mod workspaces;
+mod written;
 
 use std::{
     cell::Cell,

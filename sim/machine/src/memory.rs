@@ -45,6 +45,7 @@ use crate::{
         used::Used,
         user::Users,
         version::Fix,
+        written::Written,
     },
     mapped::MappedFiles,
     stall_points::StallPointFinder,
@@ -198,6 +199,12 @@ impl Memory {
     pub(crate) fn name_counts(&mut self) -> &mut NameCounts {
         // SAFETY: the mapping is valid, and no program is running.
         unsafe { &mut (*self.layout()).name_counts }
+    }
+
+    /// The hashes of the bytes that programs wrote.
+    pub(crate) fn written(&mut self) -> &Written {
+        // SAFETY: the mapping is valid, and no program is running.
+        unsafe { &(*self.layout()).written }
     }
 
     /// The settings and the state for delaying threads after system calls, as a busy host would.

@@ -65,7 +65,7 @@ fn is_absolute_host_path(path: &[u8]) -> bool {
 }
 
 /// Writes the path of the open file `fd`, with symlinks resolved, to `buffer`. Returns its length, or zero on error.
-fn resolve_path(fd: Fd, buffer: &mut [u8]) -> usize {
+pub fn resolve_path(fd: Fd, buffer: &mut [u8]) -> usize {
     real::readlink(real::format(&mut [0; 48], format_args!("{REAL_PROC}/self/fd/{}", fd.0)), buffer).len()
 }
 

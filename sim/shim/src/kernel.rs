@@ -50,6 +50,7 @@
 //! | `stalls` | selects the active stall points and the length of each stall |
 //! | `sharing` | records which stall points access shared memory |
 //! | `trace` | a hash and a list of the calls, for comparing runs |
+//! | `written` | hashes of the bytes that programs write, for comparing runs |
 //! | `transcript` | a text log of every call and its data |
 //! | `used` | the host files that programs opened or executed |
 //! | `lookups` | the host paths that programs looked up, for the run cache |
@@ -109,6 +110,8 @@ pub mod used;
 pub mod user;
 #[doc(hidden)]
 pub mod version;
+#[doc(hidden)]
+pub mod written;
 
 use costs::Costs;
 use net::HOSTS;
@@ -166,6 +169,9 @@ pub struct Layout {
     /// How often each stable name was given to a process.
     #[doc(hidden)]
     pub name_counts: streams::NameCounts,
+    /// The hashes of the bytes that programs wrote.
+    #[doc(hidden)]
+    pub written: written::Written,
     /// The settings, state and journal of thread stalls.
     #[doc(hidden)]
     pub stalls: stalls::Stalls,

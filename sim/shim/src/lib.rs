@@ -34,6 +34,7 @@
 //! | `real` | makes system calls to the real kernel |
 //! | `record` | records file operations and output for the harness |
 //! | `call_log` | lists the host files that programs use, and writes the transcript of calls |
+//! | `written` | hashes the bytes that programs write |
 //! | **Interception** | |
 //! | `start` | sets up the shim before a program's first instruction |
 //! | `traps` | the shim's own signal handlers |
@@ -102,6 +103,7 @@ mod turn;
 mod unlocks;
 mod vdso;
 mod waits;
+mod written;
 
 pub use calls::{CALLS, Call, Support};
 

@@ -20,4 +20,5 @@ pub(crate) use crate::{
     task::Task,
     turn,
     waits::{self, NO_TIMEOUT, OnSignal},
+    written,
 };

@@ -8,7 +8,7 @@ use core::arch::naked_asm;
 
 use crate::{
     calls, cpu,
-    kernel::{Layout, processor::OLD_FEATURES, schedule::THREADS},
+    kernel::{Layout, processor::OLD_FEATURES, schedule::THREADS, written::ExecutableName},
     mapped_code,
     prelude::*,
     seccomp, traps, vdso,
@@ -127,15 +127,12 @@ fn apply_execve_to_model(task: &mut Task) {
 }
 
 /// Names the process after its new executable, which restarts its random streams. If `is_first` is true, the harness
-/// has already chosen that name.
+/// has already started those.
 fn name_process(task: &mut Task, is_first: bool) {
-    if task.schedule().seeds().is_none() {
-        return;
-    }
-    // The buffer is small, because this code runs on the program's stack.
-    let mut buffer = [0; 32];
+    let mut buffer = ExecutableName::default();
     let file_name = read_file_name(task.local.startup_paths.program, &mut buffer);
-    if !is_first {
+    task.local.executable[..file_name.len()].copy_from_slice(file_name);
+    if !is_first && task.schedule().seeds().is_some() {
         let name = task.kernel.schedule.name_after_execve(file_name);
         let name = task.name_counts.numbered(name);
         let slot = task.schedule().holder;

@@ -53,6 +53,7 @@ use crate::{
         transcript::Transcript,
         used::Used,
         user::{Identity, Users},
+        written::{ExecutableName, Written},
     },
     patches::Patches,
     prelude::*,
@@ -103,6 +104,8 @@ pub struct Task<'a> {
     pub extents: ModelField<Extents, { offset_of!(Layout, extents) }>,
     /// How often each stable name was given to a process.
     pub name_counts: ModelField<NameCounts, { offset_of!(Layout, name_counts) }>,
+    /// The hashes of the bytes that programs wrote.
+    pub written: ModelField<Written, { offset_of!(Layout, written) }>,
     /// The settings, current selection and journal of thread stalls.
     pub stalls: ModelField<Stalls, { offset_of!(Layout, stalls) }>,
     /// The table of all stall points, the instructions before which a thread can stall.
@@ -164,6 +167,8 @@ pub struct ProcessState {
     pub stall_points: ProcessStallPoints,
     /// The paths of the program and its dynamic loader, kept until the first system call records them as lookups.
     pub startup_paths: StartupPaths,
+    /// The file name of the executable, as it was passed to `execve`.
+    pub executable: ExecutableName,
     /// The instruction addresses of a busy-wait loop in execution order, as `spins` traces them by single-stepping. The
     /// first entry is the instruction at which the thread's state repeats.
     pub loop_trace: [usize; LOOP_INSTRUCTIONS_MAX],
@@ -206,6 +211,7 @@ impl<'a> Task<'a> {
             delays: ModelField::NEW,
             extents: ModelField::NEW,
             name_counts: ModelField::NEW,
+            written: ModelField::NEW,
             stalls: ModelField::NEW,
             stall_points: ModelField::NEW,
             sharing: ModelField::NEW,
@@ -374,6 +380,7 @@ static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(Proces
     breakpoints: ProcessBreakpoints::NONE,
     stall_points: ProcessStallPoints::NONE,
     startup_paths: StartupPaths::NONE,
+    executable: [0; _],
     loop_trace: Plain::ZERO,
     busy: BusyState::NONE,
     clock_reads: (0, 0),

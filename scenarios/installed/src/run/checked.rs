@@ -9,6 +9,7 @@ use std::{fs::File, path::Path};
 use harness::{
     Plan, RunOptions,
     evidence::Row,
+    plan::written::WrittenBytes,
     result::{self, RunResult},
     run::{Ended, Failure},
 };
@@ -210,6 +211,9 @@ fn build_response(
         result.verdict.step = 0;
         result.verdict.trace = 0;
         result.trace_hash = 0;
+    } else {
+        let (total, parts) = world.cluster().written_hashes();
+        result.written = Some(WrittenBytes::new(total, parts));
     }
 
     if result.verdict.class.is_violation() {

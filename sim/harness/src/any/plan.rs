@@ -9,7 +9,7 @@ use super::{AnyPlanner, AnySystem};
 use crate::{
     evidence::{Evidence, Row},
     failure::FailureDetails,
-    plan::{Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, files::UsedFiles},
+    plan::{Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, files::UsedFiles, written::WrittenBytes},
     result::RunResult,
     system::{KnownEntry, PlannerWithEvidence, Setup as _, System},
     verdict::Verdict,
@@ -35,6 +35,8 @@ pub struct AnyPlan {
     /// The `[recorded.files]` table: the hashes of the files that the recorded run used. `Display` omits this table,
     /// and only [`AnyPlan::to_saved_text`] writes one.
     pub(crate) used_files: Arc<UsedFiles>,
+    /// The `[recorded.written]` table: the hashes of the bytes that the programs wrote in the recorded run.
+    pub(crate) written: Option<Arc<WrittenBytes>>,
     /// The `[recorded.failure]` table: the rule, subject, machine and step of the recorded failure. Hand-written plans
     /// and those from releases up to 0.5.0 have none.
     pub(crate) failure_details: Option<Arc<FailureDetails>>,
@@ -97,6 +99,7 @@ impl AnyPlan {
             test_defects: plan.test_defects.clone(),
             recorded: plan.recorded.clone(),
             used_files: Arc::default(),
+            written: None,
             failure_details: None,
             needs: None,
             body: Arc::new(PlanBody {
@@ -152,13 +155,13 @@ impl AnyPlan {
         Self::new(AnySystem::of::<S>(), plan.clone())
     }
 
-    /// Fills in the `[recorded.files]`, `[recorded.failure]` and `[recorded.needs]` tables from the plan's source text.
-    /// The typed [`Plan`] has no fields for them.
+    /// Fills in the subtables of `[recorded]` from the plan's source text. The typed [`Plan`] has no fields for them.
     pub(super) fn with_recorded_tables(mut self, text: &str) -> Result<Self, PlanError> {
         let mut needs = None;
         if self.recorded.is_some() {
             self.used_files = Arc::new(UsedFiles::from_plan_text(text)?);
             self.failure_details = FailureDetails::from_plan_text(text)?.map(Arc::new);
+            self.written = WrittenBytes::from_plan_text(text)?.map(Arc::new);
             needs = Needs::from_plan_text(text)?;
         }
 
@@ -238,12 +241,29 @@ impl AnyPlan {
             }
             self.needs_from_run(result).write(&mut text);
         }
+        if let Some(written) = &result.written {
+            written.write(&mut text);
+        }
 
         let backend = self.system.backend;
         let used = UsedFiles::hash_files(backend.used_files(result), &|name| backend.host_path(self, name));
         let listing = backend.directory_listing(self, Some(result));
         used.with_listing(&listing).write(&mut text);
         text
+    }
+
+    /// Returns a line for each way in which a run by the Reenact build `build` differs from the recorded one.
+    pub(crate) fn differences_from_recorded(&self, result: &RunResult, build: &str) -> Vec<String> {
+        let Some(recorded) = &self.recorded else { return Vec::new() };
+        let mut differences = recorded.differences(&result.verdict, build);
+        // Another build may run the plan differently, but if its trace is the same, the bytes must be too. A run with
+        // another class of verdict always writes different bytes, so naming them would not help.
+        let is_comparable = recorded.build == build || recorded.trace == result.verdict.trace;
+        if is_comparable && recorded.class == result.verdict.class {
+            let labels = WrittenBytes::differing_labels(self.written.as_deref(), result.written.as_ref());
+            differences.extend(WrittenBytes::describe_difference(&labels));
+        }
+        differences
     }
 
     /// Returns a sentence for each host file that has changed since the run that saved this plan used it.

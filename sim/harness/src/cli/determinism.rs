@@ -1,4 +1,5 @@
-//! The `determinism` command: runs each plan in two processes, and checks that the traces are equal.
+//! The `determinism` command: runs each plan in two processes, and checks that the traces and the written bytes are
+//! equal.
 //!
 //! The plans run in order, and then in reverse order. Each plan therefore follows different plans the second time,
 //! which must not change its trace. If two traces differ, the command records them to files and shows the first event
@@ -21,12 +22,13 @@ use crate::{
         cache,
         campaign::pool::Pool,
         exit, input,
-        output::{self, progress},
+        output::{self, progress, text::inline},
         run::PoolArgs,
         seeds::Seeds,
         tested::{Paths, TestedSystem},
         worker::Job,
     },
+    plan::written::WrittenBytes,
     result::RunResult,
     run::RunOptions,
     scenario::GenerateOptions,
@@ -113,7 +115,9 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
         steps += a.stats.steps;
         // Combine the hashes in plan order, so that the result does not depend on the number of workers.
         combined_hash = combined_hash.rotate_left(7) ^ a.trace_hash;
-        if a == b {
+        let different_bytes = WrittenBytes::describe_difference(&a.writes_differing_from(b));
+        let without_written = |result: &RunResult| RunResult { written: None, ..result.clone() };
+        if different_bytes.is_none() && without_written(a) == without_written(b) {
             // Two runs that never started are equal too, but prove nothing.
             if a.verdict.class == Class::Harness {
                 without_verdict += 1;
@@ -129,11 +133,12 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
             format!("{} at step {}, trace {:016x}", result.verdict.class, result.verdict.step, result.trace_hash)
         };
         output::print_guarded(&format!(
-            "differs: scenario = \"{}\", seed = \"{}\"\n  first:  {}\n  second: {}\n{}",
+            "differs: scenario = \"{}\", seed = \"{}\"\n  first:  {}\n  second: {}\n{}{}",
             plan.scenario,
             plan.seed,
             describe(a),
             describe(b),
+            different_bytes.map(|difference| format!("  {}\n", inline(&difference))).unwrap_or_default(),
             first_difference(&args, plan)?
         ));
     }

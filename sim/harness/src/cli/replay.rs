@@ -281,7 +281,7 @@ fn run_once(
         if plan.recorded.is_none() {
             regression.validate_pass(&mut done.result);
         }
-        let differences = plan.recorded.as_ref().map(|recorded| recorded.differences(&done.result.verdict, &build));
+        let differences = plan.recorded.is_some().then(|| plan.differences_from_recorded(&done.result, &build));
         let replayed = ReplayedRun { file, plan, regression, differences: differences.as_deref() };
         report_run(args, pool, &replayed, &mut done)?;
 

@@ -21,7 +21,7 @@ impl RunResult {
     /// Applies `change` to each string that may contain a program's output, for example to mask secrets. The `history`,
     /// `state` and `notes` fields are left unchanged.
     pub fn change_texts(&mut self, change: &dyn Fn(&str) -> String) {
-        let Self { verdict, failures, evidence, last_events, timeline, stats, cases, story, .. } = self;
+        let Self { verdict, failures, evidence, last_events, timeline, stats, cases, story, written, .. } = self;
         let rewrite = |text: &mut String| *text = change(text);
 
         if let Some(Story { timeline, subject, lines, .. }) = story.as_deref_mut() {
@@ -38,6 +38,9 @@ impl RunResult {
         }
         for case in cases.iter_mut().flatten() {
             rewrite(&mut case.name);
+        }
+        if let Some(written) = written {
+            written.change_labels(change);
         }
 
         rewrite(&mut verdict.detail);

@@ -11,6 +11,7 @@ use super::{
     field::{Fields, Spot, quote},
     files::UsedFiles,
     needs::Needs,
+    written::WrittenBytes,
 };
 use crate::{
     failure::FailureDetails,
@@ -86,11 +87,23 @@ impl Recorded {
     /// Parses a plan's `[recorded]` table. Only `class` is required.
     pub(super) fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let fields = spot.fields("[recorded]")?;
-        fields.only(&["class", "check", "fingerprint", "step", "trace", "build", "failure", "needs", "files"])?;
+        fields.only(&[
+            "class",
+            "check",
+            "fingerprint",
+            "step",
+            "trace",
+            "build",
+            "failure",
+            "needs",
+            "written",
+            "files",
+        ])?;
 
         // `Recorded` has no fields for the subtables, so they are only validated here.
         FailureDetails::read(&fields)?;
         Needs::read(&fields)?;
+        WrittenBytes::read(&fields)?;
         UsedFiles::read(&fields)?;
 
         let class = read_class(&fields)?;

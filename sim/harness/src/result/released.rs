@@ -17,6 +17,8 @@ impl RunResult {
             evidence: Evidence::default(),
             unmet_needs: Vec::new(),
             cases: None,
+            written: None,
+            differing_writes: Vec::new(),
             story: None,
             notes: SystemNotes::default(),
             verdict,

@@ -127,6 +127,7 @@ pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: 
     }
     if let Some(stat) = shared_file.filter(|stat| record::is_on_disk(task, stat)) {
         record::file_metadata(task, stat.st_ino).size = stat.st_size;
+        written::note_mapping(task, fd, &stat);
         let mapping = Mapping { start, length, offset, inode: stat.st_ino, shadow: 0, watch_id: UNWATCHED, has_gap: 0 };
         let mapping = if is_writable { attach_shadow(task, mapping, Some(fd)) } else { Ok(mapping) };
         if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, Mapping::is_free)) {
@@ -303,6 +304,7 @@ fn record_changed_pages(task: &mut Task, mapping: Mapping) {
             shadow_page.copy_from_slice(current);
             let fields = [mapping.inode, (file_offset + first) as u64, 0];
             record::push_without_mmap_check(task, Kind::WriteThroughMemory, fields, &[&current[first..=last]]);
+            written::note_mapped_write(task, mapping.inode, file_offset + first, &current[first..=last]);
         }
     });
     // Unreadable pages must be compared later, for example after `mprotect` has made them readable again.

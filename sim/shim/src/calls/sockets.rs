@@ -101,10 +101,11 @@ pub fn sendmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
 /// Sends `buffers` on any kind of socket. `header` supplies the destination address, and for a Unix socket also the
 /// control messages.
 fn send_message(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, header: Msghdr) -> Result {
-    match net::find(task, fd) {
+    let result = match net::find(task, fd) {
         Some(socket) => net::send(task, socket, buffers, flags, sockaddr_bytes(header.msg_name, header.msg_namelen)),
         None => unix::send(task, fd, buffers, flags, header),
-    }
+    };
+    result.inspect(|count| written::note_sent(task, buffers, *count))
 }
 
 pub fn sendmmsg(task: &mut Task, fd: Fd, messages: Ptr<Mmsghdr>, count: u32, flags: u32) -> Result {

@@ -35,11 +35,26 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
     if let Some(socket) = net::find(task, fd)
         && offset.is_none()
     {
-        return net::send(task, socket, buffers, 0, Bytes::ZERO);
+        return net::send(task, socket, buffers, 0, Bytes::ZERO)
+            .inspect(|count| written::note_sent(task, buffers, *count));
     }
 
     let stat = real::fstat(fd)?;
-    if let Some((kind, stream)) = captured_stream(task, fd, &stat) {
+    let count = write_by_file_type(task, fd, &stat, buffers, offset, flags)?;
+    written::note_write(task, fd, &stat, offset, buffers, count);
+    Ok(count)
+}
+
+/// Performs the current write call on anything but a network socket. `stat` describes the file as it was before.
+fn write_by_file_type(
+    task: &mut Task,
+    fd: Fd,
+    stat: &Stat,
+    buffers: Buffers,
+    offset: Option<usize>,
+    flags: u32,
+) -> Result {
+    if let Some((kind, stream)) = captured_stream(task, fd, stat) {
         maps::record_changes(task);
         for part in buffers.parts() {
             record::push_from_program(task, kind, [stream, 0, 0], &[part])?;
@@ -54,7 +69,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
     if !stat.is(S_IFREG) {
         return write_pipe_or_device(task, fd, buffers, offset.is_some());
     }
-    write_regular_file(task, fd, &stat, buffers, offset, flags)
+    write_regular_file(task, fd, stat, buffers, offset, flags)
 }
 
 /// Checks whether writes to a file are logged for the harness instead of being performed. That applies to standard

@@ -7,6 +7,9 @@
 //! repeat a sample of the passing runs, as a spot check for determinism. If a run skips the trace hash to save time and
 //! then fails, the pool repeats it twice with hashing, so that there are two hashes to compare.
 //!
+//! If the two runs write different bytes, the result says where. That never discards a failure, because sound programs
+//! also write memory that they never initialised.
+//!
 //! If another program kills a worker, for example because memory is short, the pool retries once. If both attempts to
 //! reproduce a result are killed, the first result stands and is marked as unconfirmed.
 //!
@@ -447,12 +450,15 @@ fn reconcile(first: FinishedJob, second: FinishedJob) -> FinishedJob {
 
     let is_identical =
         have_same_verdict(&first.result, &second.result) && first.result.trace_hash == second.result.trace_hash;
-    if !is_identical && !hit_same_real_time_limit(&first.result, &second.result) {
+    let is_repeated = is_identical || first.result.fails_alike_with_different_bytes(&second.result);
+    if !is_repeated && !hit_same_real_time_limit(&first.result, &second.result) {
         return not_repeatable(first, second);
     }
+    // Two runs that were stopped in real time got to different points, so their bytes cannot be compared.
+    let differing_writes = if is_repeated { first.result.writes_differing_from(&second.result) } else { Vec::new() };
 
     let operations = if second.history.is_some() { second.involved_operations } else { first.involved_operations };
-    let result = RunResult { story: second.result.story.or(first.result.story), ..first.result };
+    let result = RunResult { story: second.result.story.or(first.result.story), differing_writes, ..first.result };
     FinishedJob { result, history: second.history.or(first.history), involved_operations: operations, ..first }
 }
 
@@ -467,6 +473,7 @@ fn not_repeatable(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     );
 
     let mut result = RunResult::harness(NOT_REPEATABLE, detail);
+    result.differing_writes = first.result.writes_differing_from(&second.result);
     result.last_events = first.result.last_events;
     result.timeline = first.result.timeline;
     // The run may never fail again, so keep the snapshot of its disks, from which the `open` command starts.

@@ -16,7 +16,7 @@ use crate::{
             text::{BAR, continued, guarded, inline},
         },
     },
-    plan::Nanos,
+    plan::{Nanos, written::WrittenBytes},
     recorder::timeline,
     report::{
         blame::{self, Blame},
@@ -120,6 +120,7 @@ pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -
 
     append_stderr(&mut text, stderr);
     text.push_str(&test_output_section(system, result));
+    text.push_str(&differing_writes_line(result));
     if verdict.class.is_violation() {
         text.push_str(&format!("  fingerprint: {}\n", inline(&verdict.fingerprint)));
     }
@@ -132,6 +133,13 @@ pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -
         ));
     }
     text
+}
+
+/// Returns the report line that says where the second run of a failure wrote different bytes, or an empty string if it
+/// wrote the same ones.
+fn differing_writes_line(result: &RunResult) -> String {
+    let difference = WrittenBytes::describe_difference(&result.differing_writes);
+    difference.map(|difference| format!("  in a second run, {}\n", inline(&difference))).unwrap_or_default()
 }
 
 /// Returns the simulated time at which a run failed or ended. Like all times in a report, it counts from the plan's
@@ -229,7 +237,7 @@ pub fn full_report_body(plan: &AnyPlan, result: &RunResult, stderr: &str) -> Str
     append_section(&mut text, "timeline since the first step", timeline);
     append_section(&mut text, "last events", &result.last_events);
     append_stderr(&mut text, stderr);
-    text + &test_output_section(plan.system, result) + &script_section(plan, result)
+    text + &test_output_section(plan.system, result) + &differing_writes_line(result) + &script_section(plan, result)
 }
 
 /// Returns the report section with a shell script that repeats a violating plan's operations on a real server. It is

@@ -28,6 +28,7 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
         "class": result.verdict.class,
         "fingerprint": result.verdict.fingerprint,
         "trace": format!("{:016x}", result.trace_hash),
+        "differing_writes": result.differing_writes,
         "events": result.verdict.step,
         "time_ns": result.verdict.time_ns.saturating_sub(result.stats.began_ns),
         "known": known::accepts(&plan.body.known_failures, plan, result),
