@@ -21,6 +21,7 @@
 pub mod action;
 pub mod error;
 pub mod field;
+pub(crate) mod file_times;
 pub(crate) mod files;
 mod kernel;
 pub mod knobs;

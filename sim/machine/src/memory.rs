@@ -189,6 +189,12 @@ impl Memory {
         unsafe { &mut (*self.shared).used }
     }
 
+    /// The list of files whose modification times on the host a user's test has seen.
+    pub(crate) fn timed_files(&mut self) -> &Used {
+        // SAFETY: the mapping is valid, and no program is running.
+        unsafe { &(*self.layout()).timed_files }
+    }
+
     /// The list of paths outside the simulated disks that programs have looked up, which the result cache depends on.
     pub fn lookups(&mut self) -> &mut Lookups {
         // SAFETY: the mapping is valid, and no program is running.

@@ -1,8 +1,8 @@
 //! Logs the information that explains why two runs of the same plan differ. Logging does not affect the run.
 //!
-//! There are two logs. One lists the host's files that programs opened or executed, because a run repeats only while
-//! those stay the same. The other is the *transcript*, which the harness can ask for: one line of text per system call,
-//! with the data that it transferred.
+//! Two logs list the host's files that programs opened or executed, and those whose modification times a test saw,
+//! because a run repeats only while those stay the same. The third is the *transcript*, which the harness can ask for:
+//! one line of text per system call, with the data that it transferred.
 
 #![allow(non_upper_case_globals, reason = "Linux calls its numbers `__NR_read`")]
 
@@ -82,6 +82,28 @@ pub fn note_executed(task: &mut Task, path: Ptr<u8>) {
         task.used.add_exec(process, file);
     }
     real::close(fd);
+}
+
+/// Notes that the program is about to see the modification time of a file, if it belongs to a user's test and that time
+/// comes from the host. `stat` is the file's real one. If `path` has no text, its directory is the file itself.
+pub fn note_time_seen(task: &mut Task, path: Path, stat: &Stat) {
+    if !task.outside.test.runs_test(task.kernel.schedule.host()) || !stat.is(S_IFREG) {
+        return;
+    }
+    let is_modified_by_run =
+        record::is_on_disk(task, stat) && task.files.get(stat.st_ino).is_some_and(|file| file.modified_ns != 0);
+    if is_modified_by_run {
+        return;
+    }
+    task.timed_files.add([stat.st_dev, stat.st_ino], |buffer| {
+        if path.text.is_null() || path.text.load() == Ok(0) {
+            return resolve_path(path.directory, buffer);
+        }
+        let Ok(fd) = real::open(path.directory, path.text, O_PATH, 0) else { return 0 };
+        let length = resolve_path(fd, buffer);
+        real::close(fd);
+        length
+    });
 }
 
 /// Starts a line of the transcript (the text log of all system calls) with the simulated time, the machine's name, and

@@ -172,6 +172,9 @@ pub struct Layout {
     /// The hashes of the bytes that programs wrote.
     #[doc(hidden)]
     pub written: written::Written,
+    /// The files whose modification times on the host a user's test has seen.
+    #[doc(hidden)]
+    pub timed_files: used::Used,
     /// The settings, state and journal of thread stalls.
     #[doc(hidden)]
     pub stalls: stalls::Stalls,

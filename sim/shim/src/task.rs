@@ -106,6 +106,8 @@ pub struct Task<'a> {
     pub name_counts: ModelField<NameCounts, { offset_of!(Layout, name_counts) }>,
     /// The hashes of the bytes that programs wrote.
     pub written: ModelField<Written, { offset_of!(Layout, written) }>,
+    /// The files whose modification times on the host a user's test has seen.
+    pub timed_files: ModelField<Used, { offset_of!(Layout, timed_files) }>,
     /// The settings, current selection and journal of thread stalls.
     pub stalls: ModelField<Stalls, { offset_of!(Layout, stalls) }>,
     /// The table of all stall points, the instructions before which a thread can stall.
@@ -212,6 +214,7 @@ impl<'a> Task<'a> {
             extents: ModelField::NEW,
             name_counts: ModelField::NEW,
             written: ModelField::NEW,
+            timed_files: ModelField::NEW,
             stalls: ModelField::NEW,
             stall_points: ModelField::NEW,
             sharing: ModelField::NEW,

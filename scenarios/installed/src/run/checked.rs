@@ -261,6 +261,7 @@ fn failure_notes(world: &mut World<'_>) -> RunNotes {
         groups_of_delays: stall_totals.groups,
         stalls,
         test: workloads::test::notes(world),
+        timed: workloads::test::timed_files(world),
         ..RunNotes::default()
     }
 }

@@ -40,6 +40,9 @@ pub struct FailureState {
 pub struct RunNotes {
     /// The host-independent names of the host files that the run used.
     pub used: Vec<String>,
+    /// The names of the project's files whose modification times the user's test saw.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub timed: Vec<String>,
     /// The names of the entries that programs saw in `/here`, as [`project_listing`] returns them.
     pub listing: Vec<String>,
     /// The positions of the steps that took effect, in ascending order.

@@ -108,6 +108,10 @@ impl Backend for Installed {
         used::RunNotes::from_result(result).used
     }
 
+    fn timed_files(&self, result: &RunResult) -> Vec<String> {
+        used::RunNotes::from_result(result).timed
+    }
+
     fn expected_files(&self, setup: &AnyPlan) -> Vec<String> {
         used::files_used_by_system(system_file(setup))
     }

@@ -99,6 +99,12 @@ pub trait Backend: Sync {
     /// `replay` can report which ones changed.
     fn used_files(&self, result: &RunResult) -> Vec<String>;
 
+    /// Returns the names of the host files whose modification times a failing run saw. The saved plan records those
+    /// times, so that `replay` can report which ones changed.
+    fn timed_files(&self, _result: &RunResult) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the names of the host files, such as binaries and scripts, that runs of this system file will use, as
     /// far as they are known before the first run.
     fn expected_files(&self, setup: &AnyPlan) -> Vec<String>;

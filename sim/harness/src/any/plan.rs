@@ -9,7 +9,10 @@ use super::{AnyPlanner, AnySystem};
 use crate::{
     evidence::{Evidence, Row},
     failure::FailureDetails,
-    plan::{Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, files::UsedFiles, written::WrittenBytes},
+    plan::{
+        Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, file_times::FileTimes, files::UsedFiles,
+        written::WrittenBytes,
+    },
     result::RunResult,
     system::{KnownEntry, PlannerWithEvidence, Setup as _, System},
     verdict::Verdict,
@@ -35,6 +38,8 @@ pub struct AnyPlan {
     /// The `[recorded.files]` table: the hashes of the files that the recorded run used. `Display` omits this table,
     /// and only [`AnyPlan::to_saved_text`] writes one.
     pub(crate) used_files: Arc<UsedFiles>,
+    /// The `[recorded.times]` table: the modification times of files that the recorded run saw.
+    pub(crate) file_times: Arc<FileTimes>,
     /// The `[recorded.written]` table: the hashes of the bytes that the programs wrote in the recorded run.
     pub(crate) written: Option<Arc<WrittenBytes>>,
     /// The `[recorded.failure]` table: the rule, subject, machine and step of the recorded failure. Hand-written plans
@@ -99,6 +104,7 @@ impl AnyPlan {
             test_defects: plan.test_defects.clone(),
             recorded: plan.recorded.clone(),
             used_files: Arc::default(),
+            file_times: Arc::default(),
             written: None,
             failure_details: None,
             needs: None,
@@ -161,6 +167,7 @@ impl AnyPlan {
         if self.recorded.is_some() {
             self.used_files = Arc::new(UsedFiles::from_plan_text(text)?);
             self.failure_details = FailureDetails::from_plan_text(text)?.map(Arc::new);
+            self.file_times = Arc::new(FileTimes::from_plan_text(text)?);
             self.written = WrittenBytes::from_plan_text(text)?.map(Arc::new);
             needs = Needs::from_plan_text(text)?;
         }
@@ -246,6 +253,7 @@ impl AnyPlan {
         }
 
         let backend = self.system.backend;
+        FileTimes::look_up(backend.timed_files(result), &|name| backend.host_path(self, name)).write(&mut text);
         let used = UsedFiles::hash_files(backend.used_files(result), &|name| backend.host_path(self, name));
         let listing = backend.directory_listing(self, Some(result));
         used.with_listing(&listing).write(&mut text);
@@ -269,6 +277,11 @@ impl AnyPlan {
     /// Returns a sentence for each host file that has changed since the run that saved this plan used it.
     pub(crate) fn changed_files(&self) -> Vec<String> {
         self.used_files.changes(&|name| self.system.backend.host_path(self, name))
+    }
+
+    /// Returns sentences about the modification times that have changed since the run that saved this plan saw them.
+    pub(crate) fn changed_times(&self) -> Vec<String> {
+        self.file_times.changes(&|name| self.system.backend.host_path(self, name))
     }
 
     /// Compares the files in the system file's directory with those that were there when this plan was saved. Returns a

@@ -9,6 +9,7 @@
 use super::{
     error::{PlanError, Problem},
     field::{Fields, Spot, quote},
+    file_times::FileTimes,
     files::UsedFiles,
     needs::Needs,
     written::WrittenBytes,
@@ -97,6 +98,7 @@ impl Recorded {
             "failure",
             "needs",
             "written",
+            "times",
             "files",
         ])?;
 
@@ -104,6 +106,7 @@ impl Recorded {
         FailureDetails::read(&fields)?;
         Needs::read(&fields)?;
         WrittenBytes::read(&fields)?;
+        FileTimes::read(&fields)?;
         UsedFiles::read(&fields)?;
 
         let class = read_class(&fields)?;

@@ -96,6 +96,12 @@ impl Cluster {
         paths
     }
 
+    /// Returns the files whose modification times on the host a user's test has seen, under the paths that it sees.
+    #[doc(hidden)]
+    pub fn timed_files(&mut self) -> Vec<PathBuf> {
+        self.memory.timed_files().all().map(|(_, path)| as_path(path).into()).collect()
+    }
+
     /// Returns the files outside the simulated disks that programs used, under the paths that the programs see. Unlike
     /// [`Cluster::used_files`], this includes files in overlays, which the harness sees elsewhere or not at all.
     pub fn seen_files(&mut self) -> Vec<PathBuf> {

@@ -131,7 +131,9 @@ pub fn lstat(task: &mut Task, path: Ptr<u8>, out: Ptr<Stat>) -> Result<()> {
 
 /// Reports an open file's metadata, with simulated timestamps, owner, device and inode.
 pub fn fstat(task: &mut Task, fd: Fd, out: Ptr<Stat>) -> Result<()> {
-    out.store(simulate_fstat(task, real::fstat(fd)?))
+    let real = real::fstat(fd)?;
+    call_log::note_time_seen(task, Path { directory: fd, text: Ptr::NULL }, &real);
+    out.store(simulate_fstat(task, real))
 }
 
 /// Reports the metadata of the file at `path`, with simulated timestamps, owner, device and inode.
@@ -146,6 +148,7 @@ pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Re
         real = path.stat(0)?;
     }
 
+    call_log::note_time_seen(task, path, &real);
     let mut stat = if flags & AT_EMPTY_PATH != 0 { simulate_fstat(task, real) } else { simulate_stat(task, real) };
     if real.is(S_IFREG) && !record::is_on_disk(task, &real) && is_installed_python_module(path) {
         let whole_seconds_ns = real.st_mtime.ns() / SECOND_NS * SECOND_NS;
@@ -184,6 +187,7 @@ pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>
         real = out.load()?;
     }
 
+    call_log::note_time_seen(task, path, &stat_from_statx(&real));
     let stat = simulate_stat(task, stat_from_statx(&real));
     out.store(Statx {
         stx_mask: STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID,

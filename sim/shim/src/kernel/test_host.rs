@@ -99,7 +99,7 @@ impl TestHost {
     }
 
     /// Returns whether the simulated machine `host` is the one that runs the user's test.
-    fn runs_test(&self, host: u32) -> bool {
+    pub(crate) fn runs_test(&self, host: u32) -> bool {
         self.host_plus_one == host + 1
     }
 

@@ -154,6 +154,15 @@ pub fn notes(world: &World<'_>) -> Option<state::TestNotes> {
     world.find_state::<TestRun>()?.notes()
 }
 
+/// Returns the names of the project's files whose modification times the user's test has seen, if the run has a test.
+pub fn timed_files(world: &mut World<'_>) -> Vec<String> {
+    if world.find_state::<TestRun>().is_none() {
+        return Vec::new();
+    }
+    let (test_run, context) = world.state_with_context::<TestRun>();
+    test_run.environment().timed_files(context.core)
+}
+
 /// Returns the cases of the user's test with their outcomes, if the run has a test and its runner reported them.
 pub fn cases(world: &World<'_>) -> Option<Vec<TestCase>> {
     world.find_state::<TestRun>()?.cases()

@@ -108,7 +108,10 @@ impl ReplayedRun<'_> {
         if !differences.is_empty() {
             let listing = plan.changed_listing();
             text.extend(listing.iter().take(CHANGES_SHOWN).map(indented));
-            if plan.system.needs_system_file && !has_changed_inputs && listing.is_empty() {
+            // An edit changes a file's time too, and is the likelier cause.
+            let times = if has_changed_inputs { Vec::new() } else { plan.changed_times() };
+            text.extend(times.iter().map(indented));
+            if plan.system.needs_system_file && !has_changed_inputs && listing.is_empty() && times.is_empty() {
                 text.push_str("  no file that the run used has changed, but a new one can change a run, such as a cache of Python\n");
             }
         }

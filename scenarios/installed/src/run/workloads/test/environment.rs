@@ -138,6 +138,17 @@ impl TestEnvironment {
         [self.pending_file_patterns.clone(), project_files::collapse_to_globs(portable_paths)].concat()
     }
 
+    /// Returns the project's files whose modification times the test has seen, as paths below `/here`.
+    pub fn timed_files(&self, core: &mut Core<'_>) -> Vec<String> {
+        let Some(copy) = &self.installed else { return Vec::new() };
+        let prefixes = [(&*copy.directory, HERE), (&*self.project, HERE)];
+        let paths = core.cluster.timed_files().into_iter().map(|path| replace_prefix(path, &prefixes));
+        paths
+            .filter(|path| path.starts_with(HERE))
+            .filter_map(|path| path.into_os_string().into_string().ok())
+            .collect()
+    }
+
     /// Builds a program that runs the shell command `line` in the test's directory and with its environment variables.
     /// Returns it with the id of the user to run it as, or `None` unless the test runs on the simulated machine `host`.
     pub fn shell_command(&self, machines: &Machines<'_>, host: usize, line: &str) -> Option<(Program, u32)> {
