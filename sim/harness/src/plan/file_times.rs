@@ -1,7 +1,7 @@
 //! A saved plan's `[recorded.times]` table: the modification times of the project's files that its test saw.
 //!
-//! A test sees the real times, because build tools and Python's cache rely on them. They differ in every checkout, which
-//! rarely matters. So `replay` mentions them only if the run differs from the recorded one.
+//! A test sees the real times, because build tools and Python's cache rely on them. They differ in every checkout,
+//! which rarely matters. So `replay` mentions them only if the run differs from the recorded one.
 
 use std::{cmp::Ordering, collections::BTreeMap, ffi::OsString, path::Path, time::UNIX_EPOCH};
 

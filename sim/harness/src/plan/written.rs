@@ -20,6 +20,10 @@ const TOTAL_KEY: &str = "all";
 /// Stands in for the label if the bytes differ, but no part shows where.
 const UNKNOWN_LABEL: &str = "a program";
 
+/// The number of hex digits that a plan saves of a part's hash. A part may consist of nothing but a password, and the
+/// full hash would let a reader of the plan verify a guess.
+const SAVED_DIGITS: usize = 4;
+
 /// The most labels that a message lists. One different byte often spreads to many places.
 const LABELS_SHOWN: usize = 4;
 
@@ -29,26 +33,28 @@ const LABELS_SHOWN: usize = 4;
 pub struct WrittenBytes {
     /// The hash of all bytes. It alone decides whether two runs differ.
     total: String,
-    /// A hash for each label, such as `etcd on db-1 to /disk/wal`. It is short, because a part may consist of nothing
-    /// but a password.
+    /// A hash for each label, such as `etcd on db-1 to /disk/wal`. If it comes from a plan, it is only a prefix.
     parts: BTreeMap<String, String>,
 }
 
 impl WrittenBytes {
     /// Stores the hash of all bytes, and the hashes of the labelled parts.
     pub fn new(total: u64, parts: BTreeMap<String, u64>) -> Self {
-        let parts = parts.into_iter().map(|(label, hash)| (label, format!("{:04x}", hash >> 48))).collect();
+        let parts = parts.into_iter().map(|(label, hash)| (label, format!("{hash:016x}"))).collect();
         Self { total: format!("{total:016x}"), parts }
     }
 
     /// Returns the labels of the parts in which two runs differ. The result is empty only if they wrote the same bytes,
-    /// or if one of them has no hashes.
+    /// or if one of them has no hashes. Only `first` may come from a plan.
     pub(crate) fn differing_labels(first: Option<&Self>, second: Option<&Self>) -> Vec<String> {
         let Some((first, second)) = first.zip(second).filter(|(first, second)| first.total != second.total) else {
             return Vec::new();
         };
         let mut labels: BTreeSet<&String> = first.parts.keys().chain(second.parts.keys()).collect();
-        labels.retain(|label| first.parts.get(*label) != second.parts.get(*label));
+        labels.retain(|label| match (first.parts.get(*label), second.parts.get(*label)) {
+            (Some(first), Some(second)) => !second.starts_with(first),
+            _ => true,
+        });
         if labels.is_empty() { vec![UNKNOWN_LABEL.to_owned()] } else { labels.into_iter().cloned().collect() }
     }
 
@@ -92,7 +98,7 @@ impl WrittenBytes {
         out.push_str("\n[recorded.written] # hashes of the bytes that the programs wrote\n");
         out.push_str(&format!("{TOTAL_KEY} = \"{}\"\n", self.total));
         for (label, hash) in &self.parts {
-            out.push_str(&format!("{} = \"{hash}\"\n", quoted(label)));
+            out.push_str(&format!("{} = \"{hash:.SAVED_DIGITS$}\"\n", quoted(label)));
         }
     }
 }
