@@ -16,13 +16,14 @@ use super::{job, programs, seeds};
 type Check = fn() -> Vec<String>;
 
 /// The checks.
-pub const ALL: [(&str, Check); 9] = [
+pub const ALL: [(&str, Check); 10] = [
     ("outside", nothing_leads_out),
     ("writes", writes_are_cut_at_pages),
     ("mapping-record", the_record_has_each_change_of_a_mapping),
     ("mapping-touched", the_record_has_changes_that_the_page_table_lacks),
     ("disk", the_disk_is_a_real_one),
     ("loss", a_power_loss_keeps_times),
+    ("sources", crate::sources::each_source_varies_alone),
     ("go-calls", only_the_calls_of_go_lose_their_load),
     ("chance", || replays_are_equal(programs::CHANCE)),
     ("rounds", || replays_are_equal(programs::ROUNDS)),

@@ -11,6 +11,7 @@ mod linked;
 mod net;
 #[allow(unsafe_code, reason = "std has no safe form of many calls")]
 mod programs;
+mod sources;
 mod wire;
 
 use std::io::Write as _;
@@ -179,6 +180,9 @@ fn control() {
     }
     if name == programs::WRITE || name.starts_with(programs::MAPPING) {
         return checks::control_writes(&name);
+    }
+    if let Some(variant) = name.strip_prefix(sources::JOB) {
+        return sources::control(variant);
     }
     if let Some(job) = name.strip_prefix("net ") {
         return net::control(job);

@@ -103,6 +103,7 @@ const PROGRAMS: &[Program] = &[
     ("wire-counter", count_datagrams),
     ("wire-sender", send_datagrams),
     ("wire-clock", tell_time),
+    (crate::sources::PROBE, crate::sources::probe),
 ];
 
 pub fn run(name: &str) -> bool {
