@@ -3,8 +3,9 @@
 
 use crate::{
     calls::{system, with_saver},
+    folder::Folder,
     outcome::{
-        Sign::{Excuse, Fact, Fingerprint, Idle, Not, Quotes},
+        Sign::{All, Excuse, Fact, Fingerprint, Idle, Not, Quotes},
         expect,
     },
 };
@@ -51,4 +52,27 @@ fn a_watchdog_may_end_a_program_in_a_long_hold_but_a_race_may_not() {
     // The program must come back.
     let once = system("watchdog", DROP).replace("exec ", "mkdir once || exit; exec ");
     folder.expect(&once, &long, 1, Fingerprint("programs-go-on/"));
+}
+
+#[test]
+fn a_hold_outlasts_the_end_of_another_on_its_machine() {
+    let system = "[node.db]\nready = 'true'\n\
+        command = '(sleep 0.5; echo first; echo resumed) & (sleep 0.6; echo second; mktemp -p .) & exec sleep 1d'\n\
+        [run]\ntime = '4s'";
+    let hold =
+        |text, time| format!("on = {{ fact = 'log', line = '{text}' }}, within = '2s', do = 'hold', for = '{time}'");
+    let late = |within| format!("{{ after = 2, on = {{ fact = 'file-created' }}, within = '{within}', do = 'mark' }}");
+    // The steps begin after the server's first start, so they need another to see its lines.
+    let restart = "{ at = '1ms', do = 'kill', node = 'db', down = '1ms' }";
+    // The first hold either expires during the second, or ends early because its server restarts.
+    for (time, end) in [("300ms", "do = 'mark'"), ("3s", "do = 'kill', node = 'db', down = '0s'")] {
+        let [first, second] = [hold("first", time), hold("second", "1s")];
+        let steps = format!(
+            "{{ {first} }}, {{ {second} }}, {}, {}, {{ after = 1, {end} }}, {restart}",
+            late("900ms"),
+            late("1100ms")
+        );
+        let found = Folder::new("").replay(system, &steps);
+        assert!(found.has(All(&[Not(&Idle(1)), Not(&Idle(2)), Idle(3), Not(&Idle(4))])), "{found}");
+    }
 }

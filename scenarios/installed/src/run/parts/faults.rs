@@ -209,7 +209,8 @@ impl Faults {
             ActiveFault::DiskFull(_, number) => core.cluster.remove_disk_fault(number),
             ActiveFault::Hold(hold) => {
                 let until_ns = hold.until_ns.min(core.now_ns());
-                // The thread resumes by itself at the planned time, so only an early end needs the cluster.
+                // The thread resumes by itself at the planned time, so only an early end needs the cluster. That
+                // releases all holds of the node, which is right because a `heal` step and an exit both end them all.
                 if until_ns < hold.until_ns {
                     core.cluster.end_holds(hold.node as HostId);
                 }
