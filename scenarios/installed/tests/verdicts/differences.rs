@@ -4,12 +4,16 @@ use std::{
     fs,
     sync::atomic::{AtomicBool, Ordering},
     thread,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use crate::{
     folder::{CLIENT, Folder},
-    outcome::{AS_RECORDED, expect},
+    outcome::{
+        AS_RECORDED,
+        Sign::{Not, Prints, Says},
+        expect,
+    },
     wording,
 };
 
@@ -32,6 +36,29 @@ fn replay_names_the_files_that_have_changed() {
     let (status, text) = folder.run(&["replay", plan]);
     assert_eq!((status, text.matches(wording::HAS_CHANGED).count()), (5, 1), "{text}");
     assert!(text.contains(&format!("/here/start.sh {}", wording::HAS_CHANGED)), "{text}");
+}
+
+/// Sets the modification time of a file to a day in 2024.
+pub fn set_day(folder: &Folder, name: &str, day: u64) {
+    let time = UNIX_EPOCH + Duration::from_secs((19_800 + day) * 86_400);
+    fs::File::open(folder.path(name)).and_then(|file| file.set_modified(time)).expect("the file exists");
+}
+
+#[test]
+fn replay_names_the_file_times_that_the_test_saw_if_the_run_differs() {
+    let folder = Folder::new("");
+    for (day, name) in (1..).zip(["src/schema", "generated", "unseen"]) {
+        folder.write(name, "");
+        set_day(&folder, name, day);
+    }
+    expect(folder.line("test --delay 0s --seed 1 -- test src/schema -nt generated"), 1, &[]);
+    let replay = || folder.run(&["replay", "target/reenact/faults-1.toml"]);
+
+    set_day(&folder, "generated", 4);
+    set_day(&folder, "unseen", 0);
+    expect(replay(), 0, &[Not(&Prints("/here/generated"))]);
+    set_day(&folder, "src/schema", 5);
+    expect(replay(), 5, &[Says(wording::SCHEMA_IS_NEWER), Not(&Prints("unseen"))]);
 }
 
 #[test]

@@ -74,6 +74,7 @@ pub const FORM_OF_DATE: &str = "write a date such as";
 
 // For `differences`.
 pub const HAS_CHANGED: &str = "has changed";
+pub const SCHEMA_IS_NEWER: &str = "/here/src/schema is now newer than /here/generated";
 pub const FIRST_DIFFERENCE: &str = "first differing event: ";
 pub const NO_TIME_TO_SHRINK: &str = "the time ran out after 0 attempts, and no step was removed";
 
