@@ -392,12 +392,13 @@ impl Ledger {
         self.check_initial_key_exists(name, value, location)
     }
 
-    /// Reports a lost write if a key that existed before the first operation is missing, although no client tried to
-    /// remove it and no admin task was allowed to lose it. `found` is the key's current value, and `location` begins
+    /// Reports a lost write if a key that existed before the first operation is missing, although no client can have
+    /// removed it and no admin task was allowed to lose it. `found` is the key's current value, and `location` begins
     /// the message.
     fn check_initial_key_exists(&self, name: &str, found: &str, location: &str) -> Judged {
         let Some(initial) = self.surviving_initial_value(name) else { return Ok(()) };
-        let may_be_removed = self.keys.get(name).is_some_and(|key| key.writes.contains_key(""));
+        let removals = self.keys.get(name).and_then(|key| key.writes.get(""));
+        let may_be_removed = removals.and_then(WritesOfValue::last_possible_effect).is_some();
         if !found.is_empty() || may_be_removed {
             return Ok(());
         }
@@ -454,7 +455,12 @@ mod tests {
     /// In the script, `w1=a` begins write number 1, `a1=a` an append, `c1=a` a `cas` and `r1` a read. `ok1`, `ok1=a`,
     /// `fail1` and `info1` end operation 1.
     fn violated_rule(script: &str, found: &str) -> Option<String> {
-        let mut ledger = Ledger { initial: Some(Contents::new()), are_reads_fresh: true, ..Ledger::default() };
+        violated_rule_from(Contents::new(), script, found)
+    }
+
+    /// Like [`violated_rule`], for a system whose setup wrote the `initial` contents.
+    fn violated_rule_from(initial: Contents, script: &str, found: &str) -> Option<String> {
+        let mut ledger = Ledger { initial: Some(initial), are_reads_fresh: true, ..Ledger::default() };
         for (seq, word) in (1..).zip(script.split(' ')) {
             let (head, value) = word.split_once('=').map_or((word, "null".into()), |(head, text)| (head, quoted(text)));
             let (kind, number) = head.split_at(head.len() - 1);
@@ -478,6 +484,20 @@ mod tests {
         let (key, value) = found.split_once('=').unwrap_or(("k", found));
         let results = ledger.check_contents(&Contents::from([(key.to_owned(), value.to_owned())]), "db");
         results.into_iter().find_map(|(_, result)| result.err()).map(|violation| violation.rule)
+    }
+
+    #[test]
+    fn a_refused_removal_does_not_excuse_the_loss_of_an_initial_key() {
+        for (script, expected) in [
+            ("w1 fail1", Some("lost-write")),
+            ("w1 ok1", None),
+            ("w1 info1", None),
+            ("w1", None),
+            ("w1 ok1 w2 fail2", None),
+        ] {
+            let initial = Contents::from([("k".to_owned(), "a".to_owned())]);
+            assert_eq!(violated_rule_from(initial, script, "").as_deref(), expected, "{script}");
+        }
     }
 
     #[test]
