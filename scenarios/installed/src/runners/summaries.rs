@@ -5,6 +5,7 @@
 //! retry that failure, and because other programs print similar lines.
 
 use super::results::ResultsError;
+use crate::log_tail::PytestSummary;
 
 /// The prefixes of the lines in which test runners and build tools summarize a failure, each with the tool's name for
 /// messages.
@@ -29,19 +30,6 @@ pub fn detect_hidden_failure(line: &str) -> Option<ResultsError> {
     failed_runner(line).map(|runner| ResultsError::HiddenFailure { runner })
 }
 
-/// Whether `line` is a pytest summary that counts failures or errors, such as `=== 1 failed, 2 passed in 0.12s ===`.
-/// With `-q`, pytest omits the `=` signs.
-fn is_failed_pytest_summary(line: &str) -> bool {
-    let Some((counts, time)) = line.trim_matches(['=', ' ']).split_once(" in ") else { return false };
-    let seconds = time.split(' ').next().and_then(|word| word.strip_suffix('s'));
-    let has_time = seconds.is_some_and(|seconds| seconds.contains('.') && seconds.parse::<f64>().is_ok());
-    let counts_failures = |count: &str| match count.split_once(' ') {
-        Some((number, "failed" | "error" | "errors")) => number.parse::<u64>().is_ok_and(|number| number > 0),
-        _ => false,
-    };
-    has_time && counts.split(", ").any(counts_failures)
-}
-
 /// If `line` is the summary of a failed test runner or build tool, returns the name of that tool for messages.
 fn failed_runner(line: &str) -> Option<&'static str> {
     let is_positive = |count: &str| count.parse::<u64>().is_ok_and(|count| count > 0);
@@ -50,7 +38,7 @@ fn failed_runner(line: &str) -> Option<&'static str> {
     match words[..] {
         ["#" | "ℹ", "fail" | "cancelled", count] if is_positive(count) => Some("`node --test`"),
         _ if is_failed_go_package() => Some("`go test`"),
-        _ if is_failed_pytest_summary(line) => Some("pytest"),
+        _ if PytestSummary::parse(line).is_some_and(|summary| summary.counts_failures()) => Some("pytest"),
         _ => FAILURE_SUMMARIES.iter().find(|(prefix, _)| line.starts_with(prefix)).map(|(_, runner)| *runner),
     }
 }
