@@ -47,7 +47,7 @@ pub fn print_gdb_commands_when_halted(at: Nanos) {
             commands += &format!("  gdb -p {pid}{script_option}    # {name} on {machine}\n");
         }
     }
-    // Writing fails only if standard error is closed, and then nobody would read the commands.
+    // Writing fails only if standard error is closed, and then the user cannot see the commands.
     let _ = io::stderr().write_all(commands.as_bytes());
 }
 

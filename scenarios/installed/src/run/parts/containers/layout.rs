@@ -40,7 +40,7 @@ const READ_ONLY_BIND_MAX: TreeSize = TreeSize { entries: 500, bytes: 2 << 20 };
 /// or if it is a home or working directory.
 const PROGRAM_DIRS: [&str; 8] = ["bin", "lib", "lib32", "lib64", "libx32", "nix", "sbin", "usr"];
 
-/// An image's directories that are at most this deep, such as `/var/log`, are made writable whoever owns them.
+/// An image's directories that are at most this deep, such as `/var/log`, are made writable regardless of their owner.
 const SHALLOW_DEPTH_MAX: usize = 2;
 
 /// The maximum number of an image's directories that are put on the writable disk because a user other than root can

@@ -407,7 +407,11 @@ impl KeyClients {
         printed: &OutputLine<'_>,
     ) -> Result<bool, Stop> {
         let Some(event) = event_line::parse(printed.line)? else {
-            return self.handle_notice(core, clients, client, printed);
+            let Some(notice) = clients.handle_line(client_id(client), printed.line, printed.at_ns) else {
+                return Ok(printed.line.is_empty());
+            };
+            self.handle_notice(core, clients, client, notice)?;
+            return Ok(true);
         };
         let operation = match event.completion() {
             None => {
@@ -426,19 +430,15 @@ impl KeyClients {
         Ok(true)
     }
 
-    /// Handles a line of a client's output that does not report an operation. A protocol message may announce the
-    /// client's functions, or say that it finished a batch, so this sends it more operations. Returns false if the line
-    /// is ordinary output that belongs in the log.
+    /// Handles a client's protocol message. It may announce the client's functions, or say that it finished a batch, so
+    /// this sends it more operations.
     fn handle_notice(
         &mut self,
         core: &mut Core<'_>,
         clients: &mut Clients,
         client: usize,
-        printed: &OutputLine<'_>,
-    ) -> Result<bool, Stop> {
-        let Some(notice) = clients.handle_line(client_id(client), printed.line, printed.at_ns) else {
-            return Ok(printed.line.is_empty());
-        };
+        notice: Notice,
+    ) -> Result<(), Stop> {
         if let Notice::Can { kinds } = notice {
             if self.takes_orders(client) {
                 return fail("client-events", "the client calls `reenact.run` twice");
@@ -450,8 +450,7 @@ impl KeyClients {
                 state.is_recorded = true;
             }
         }
-        self.send_orders(core, clients, client)?;
-        Ok(true)
+        self.send_orders(core, clients, client)
     }
 
     /// Validates and tracks the start of a client's operation. Returns the event to add to the history, or `None` if
