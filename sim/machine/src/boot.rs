@@ -182,6 +182,11 @@ impl Machine {
         self.memory.net().used = 0;
         self.memory.reset_kernel(settings, PROGRAM_PID);
         self.memory.kernel().schedule.set_version(self.kernel_version);
+        // A boot cannot start again, so it counts from the beginning.
+        let schedule = &mut self.memory.kernel().schedule;
+        let has_counter = schedule.has_fix(version::Fix::JumpCounter);
+        schedule.counter.replaces_loop_rules = has_counter;
+        schedule.counter.counts_all = has_counter;
         self.memory.files().clear();
         self.memory.kernel().schedule.now_ns = options.now_ns;
         self.set_owners(options.user)?;

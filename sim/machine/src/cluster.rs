@@ -31,13 +31,15 @@
 //! | `power`, `rewind` | simulate a power loss, now or at an earlier time |
 //! | `faults` | injects other faults into connections and disks |
 //! | `delays`, `stalls` | delay threads, to expose races |
-//! | `limits`, `loops` | end a run that needs too much time or space, and detect endless loops |
+//! | `limits` | ends a run that needs too much time or space |
+//! | `counter`, `loop_rules` | handle busy loops, with the jump counter or as in kernel versions 1 to 3 |
 //! | `stacks` | captures the stacks of blocked threads |
 //! | `call_log`, `used_files` | record the system calls of a run, and the host files that it used |
 //! | `written` | reports hashes of the bytes that programs wrote |
 //! | `inputs` | hashes what a run learned about the host's files, for the cache |
 
 mod call_log;
+mod counter;
 mod delays;
 mod dispatch;
 mod failable_calls;
@@ -49,7 +51,7 @@ mod initial_files;
 mod inputs;
 mod libraries;
 mod limits;
-mod loops;
+mod loop_rules;
 mod machines;
 mod names;
 mod notes;
@@ -106,6 +108,7 @@ use crate::{
         costs::Costs,
         schedule::{HARNESS, State},
         sources::Seeds,
+        version::Fix,
     },
     memory::Memory,
     output::Decoder,
@@ -167,6 +170,8 @@ pub struct Cluster {
     delays: Vec<Delay>,
     pub(super) date: crate::clocks::DateOffset,
     pub(super) progress: crate::progress::ProgressReporter,
+    /// Whether the run may start again with the jump counter.
+    may_restart: bool,
     /// The label bits for the next program that starts. See [`Cluster::label_next_program`].
     next_labels: u8,
     /// The role of the next program that starts. See [`Cluster::set_next_role`].
@@ -228,6 +233,7 @@ impl Cluster {
             delays: Vec::new(),
             date: Default::default(),
             progress: Default::default(),
+            may_restart: true,
             next_labels: 0,
             next_role: String::new(),
             watch_reports: watches::WatchReports::default(),
@@ -279,27 +285,32 @@ impl Cluster {
     /// Blocks while programs run, until the scheduler lets the harness run again. Fails if a thread gets stuck, if the
     /// run exceeds one of its [`Limits`], or if a program needs something that the kernel model doesn't support.
     fn wait_for_harness_turn(&mut self) -> Result<(), MachineError> {
+        if self.counts_all_jumps() {
+            // Computation advances the clock, however slowly it does so on this host.
+            self.limits.standstill = None;
+        }
         let limits = self.limits;
         let now_ns = self.now_ns();
-        let progress = &self.progress;
-        progress.report_if_due(now_ns);
+        self.progress.report_if_due(now_ns);
 
         let exceeded_limit = Cell::new(false);
-        let should_stop_waiting = |now_ns| {
-            progress.report_if_due(now_ns);
-            exceeded_limit.set(limits.are_far_exceeded() || limits.is_clock_standing_still(progress));
-            exceeded_limit.get()
-        };
-        if let Err(thread) = self.memory.wait([SPIN_CHECK_GRACE, SPIN_CHECK_INTERVAL], should_stop_waiting) {
-            let error = self.stuck_thread_error(thread);
-            self.drain_record();
-            return Err(error);
+        loop {
+            let progress = &self.progress;
+            let should_stop_waiting = |now_ns| {
+                progress.report_if_due(now_ns);
+                exceeded_limit.set(limits.are_far_exceeded() || limits.is_clock_standing_still(progress));
+                exceeded_limit.get()
+            };
+            let Err(stuck) = self.memory.wait([SPIN_CHECK_GRACE, SPIN_CHECK_INTERVAL], should_stop_waiting) else {
+                break;
+            };
+            self.on_stuck_thread(stuck.tid, stuck.is_computing).inspect_err(|_| self.drain_record())?;
         }
         if exceeded_limit.get() {
             return Err(self.exceeded_limit_error());
         }
         if self.memory.kernel().end != End::Open {
-            let error = self.kernel_model_error();
+            let error = self.loop_error().unwrap_or_else(|| self.kernel_model_error());
             self.drain_record();
             return Err(error);
         }
@@ -336,6 +347,9 @@ impl Cluster {
     pub fn set_kernel_version(&mut self, version: u32) {
         self.memory.kernel().schedule.set_version(version);
         self.set_seeds(Seeds::new(self.seed.value()));
+        if self.memory.kernel().schedule.has_fix(Fix::JumpCounter) {
+            self.replace_loop_rules();
+        }
     }
 
     /// Makes `epoll_ctl` wake a thread that is blocked in `epoll_wait`, as Linux does.

@@ -9,7 +9,7 @@
 
 use std::{
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
-    process::{Child, ChildStdout, Command, ExitCode, Stdio},
+    process::{Child, ChildStdout, Command, ExitCode, ExitStatus, Stdio},
     time::Duration,
 };
 
@@ -28,6 +28,12 @@ pub const ROLE_VARIABLE: &str = "REENACT_MACHINE";
 /// is needed because the executable may be a test binary, and Rust's test harness prints lines of its own.
 const RESPONSE_MARKER: &str = "--- the answer of the machine ---\n";
 
+/// The value of [`ROLE_VARIABLE`] for an isolated process in which all programs count their jumps.
+const CONTROL_WITH_COUNTER: &str = "control-with-counter";
+
+/// The exit status with which an isolated process asks to be started again as [`CONTROL_WITH_COUNTER`].
+const RESTART_STATUS: i32 = 75;
+
 /// The purpose for which this instance of the executable was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -45,11 +51,21 @@ pub enum Role {
 /// Returns the role that the parent gave this process with [`set_role`].
 pub fn role() -> Role {
     match std::env::var(ROLE_VARIABLE).as_deref() {
-        Ok("control") => Role::Control,
+        Ok("control" | CONTROL_WITH_COUNTER) => Role::Control,
         Ok("program") => Role::Program,
         Ok("native") => Role::Native,
         _ => Role::Outside,
     }
+}
+
+/// Ends this isolated process. Its parent then sends the same request to a new one, which counts all jumps.
+pub(crate) fn request_restart_with_counter() -> ! {
+    std::process::exit(RESTART_STATUS)
+}
+
+/// Whether this isolated process takes the place of one that called [`request_restart_with_counter`].
+pub(crate) fn is_restart_with_counter() -> bool {
+    std::env::var(ROLE_VARIABLE).as_deref() == Ok(CONTROL_WITH_COUNTER)
 }
 
 /// Sets what [`role`] returns in the instance of this executable that `command` starts.
@@ -131,16 +147,11 @@ fn exchange(request: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<V
     command.env("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
     isolate::isolate(&mut command);
-    let mut child = command.spawn().map_err(spawn_error)?;
 
-    if let Some(mut stdin) = child.stdin.take() {
-        // If the process exits early, its exit status says more than the broken pipe.
-        let _ = request.iter().try_for_each(|part| stdin.write_all(part));
+    let (mut status, mut output) = run_to_exit(&mut command, request, watcher)?;
+    if status.code() == Some(RESTART_STATUS) {
+        (status, output) = run_to_exit(command.env(ROLE_VARIABLE, CONTROL_WITH_COUNTER), request, watcher)?;
     }
-    let mut output = watcher.read_output(&mut child).context("read from the isolated process")?;
-    let status = child.wait().context("read from the isolated process")?;
-    disk_layers::remove_abandoned();
-
     match memchr::memmem::find(&output, RESPONSE_MARKER.as_bytes()) {
         Some(marker_start) if status.success() => Ok(output.split_off(marker_start + RESPONSE_MARKER.len())),
         _ => {
@@ -149,6 +160,24 @@ fn exchange(request: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<V
             Err(MachineError { action: "the isolated process failed".to_owned(), source })
         }
     }
+}
+
+/// Runs an isolated process with `request` as its input, and returns its exit status and output.
+fn run_to_exit(
+    command: &mut Command,
+    request: &[&[u8]],
+    watcher: Watcher,
+) -> Result<(ExitStatus, Vec<u8>), MachineError> {
+    let mut child = command.spawn().map_err(spawn_error)?;
+
+    if let Some(mut stdin) = child.stdin.take() {
+        // If the process exits early, its exit status says more than the broken pipe.
+        let _ = request.iter().try_for_each(|part| stdin.write_all(part));
+    }
+    let output = watcher.read_output(&mut child).context("read from the isolated process")?;
+    let status = child.wait().context("read from the isolated process")?;
+    disk_layers::remove_abandoned();
+    Ok((status, output))
 }
 
 /// Builds the error for an isolated process that failed to start. If probing shows that the host forbids a required

@@ -66,6 +66,8 @@ pub struct Memory {
     /// The stack traces of crashed processes, until [`Memory::take_stack`] collects them.
     crash_stacks: crash::Stacks,
     stall_point_finder: StallPointFinder,
+    /// The CPU time without a system call after which [`Memory::wait`] gives up on a thread.
+    pub(crate) stuck_cpu_time: std::time::Duration,
 }
 
 // SAFETY: the mapping stays valid on any thread, and the methods that return references to its non-atomic parts take
@@ -86,6 +88,7 @@ impl Memory {
             mapped_files: MappedFiles::default(),
             crash_stacks: crash::Stacks::new(),
             stall_point_finder: StallPointFinder::default(),
+            stuck_cpu_time: crate::watchdog::STUCK_CPU_TIME,
         })
     }
 

@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-/// The CPU time without a system call after which a thread counts as stuck.
-const STUCK_CPU_TIME: Duration = Duration::from_secs(10);
+/// The default for the CPU time without a system call after which a thread counts as stuck.
+pub const STUCK_CPU_TIME: Duration = Duration::from_secs(10);
 
 /// If a thread uses no CPU time for this much real time, it counts as blocked for ever in a real system call.
 const BLOCKED_REAL_TIME: Duration = Duration::from_secs(60);
@@ -21,8 +21,8 @@ pub enum Action {
     Wait,
     /// Interrupt the thread, so that the shim checks whether it is spinning.
     Interrupt,
-    /// End the run, because the thread is stuck or blocked.
-    GiveUp,
+    /// Stop waiting, because the thread has computed or been blocked for too long.
+    GiveUp { is_computing: bool },
 }
 
 /// Times one period in which the running thread makes no system calls, and says when to interrupt it or give up.
@@ -62,8 +62,8 @@ impl Watchdog {
     }
 
     /// Decides what to do, after the harness has slept for [`Watchdog::sleep_time`] without seeing a system call.
-    /// `cpu_time` is the process's current CPU time.
-    pub fn poll(&mut self, cpu_time: Duration) -> Action {
+    /// `cpu_time` is the process's current CPU time, and `stuck_cpu_time` is how much the period may use.
+    pub fn poll(&mut self, cpu_time: Duration, stuck_cpu_time: Duration) -> Action {
         if cpu_time == self.last_cpu_time {
             self.blocked_for += self.sleep_time();
         } else {
@@ -71,8 +71,9 @@ impl Watchdog {
         }
         self.last_cpu_time = cpu_time;
 
-        if cpu_time.saturating_sub(self.start_cpu_time) > STUCK_CPU_TIME || self.blocked_for > BLOCKED_REAL_TIME {
-            return Action::GiveUp;
+        let is_computing = cpu_time.saturating_sub(self.start_cpu_time) > stuck_cpu_time;
+        if is_computing || self.blocked_for > BLOCKED_REAL_TIME {
+            return Action::GiveUp { is_computing };
         }
         if cpu_time < self.interrupt_at {
             return Action::Wait;
@@ -95,10 +96,10 @@ mod tests {
         let mut interrupts = 0;
         loop {
             real_time += watchdog.sleep_time();
-            match watchdog.poll(real_time * cpu_percent / 100) {
+            match watchdog.poll(real_time * cpu_percent / 100, STUCK_CPU_TIME) {
                 Action::Wait => {}
                 Action::Interrupt => interrupts += 1,
-                Action::GiveUp => return (interrupts, real_time),
+                Action::GiveUp { .. } => return (interrupts, real_time),
             }
         }
     }

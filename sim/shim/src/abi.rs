@@ -14,6 +14,8 @@ include!(concat!(env!("OUT_DIR"), "/abi.rs"));
 
 /// The `arch_prctl` option that sets the GS base. It is the lowest of the four options for FS and GS.
 pub const ARCH_SET_GS: u32 = 0x1001;
+/// The `arch_prctl` option that reads the base address of the `fs` segment.
+pub const ARCH_GET_FS: u32 = 0x1003;
 /// The `arch_prctl` option that reads the GS base. It is the highest of the four options for FS and GS.
 pub const ARCH_GET_GS: u32 = 0x1004;
 /// The `arch_prctl` option that enables `cpuid`, or makes it fault.
@@ -202,6 +204,17 @@ structures! {
 /// A file descriptor number. It does not own the file, and may be invalid or a special value such as `AT_FDCWD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fd(pub i32);
+
+/// The bit in `eflags` that turns on single-stepping: while it is set, the CPU traps after every instruction.
+pub const TRAP_FLAG: usize = 1 << X86_EFLAGS_TF_BIT;
+
+impl Registers {
+    /// Returns the general registers, in the order of their x86 numbers.
+    pub fn by_number(&self) -> [usize; 16] {
+        let Self { rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15, .. } = *self;
+        [rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15]
+    }
+}
 
 impl Fd {
     /// Returns the descriptor as an index into a per-descriptor table. A negative one is out of bounds for any table.

@@ -18,14 +18,15 @@ use core::ops::Range;
 use self::{goroutines::HeldGoroutines, returns::AwaitedReturns};
 use crate::{
     calls::limits::without_memory_limits,
+    counter,
     kernel::{
         breakpoints::{Entered, MAPPED_FILES_MAX},
         processor::Key,
         schedule::LISTS_FUNCTIONS,
     },
+    loop_rules::spins,
     patches,
     prelude::*,
-    spins::{self, TRAP_FLAG},
     stall_points, stalls,
 };
 
@@ -152,7 +153,11 @@ pub fn write_code_byte(address: usize, byte: u8) {
     // SAFETY: the address is in the program's code.
     let site = unsafe { Ptr::<u8>::from_address(address) };
     // Skip redundant writes, because they would make the kernel copy a page that is shared with other processes.
-    if site.load() != Ok(byte) && site.store(byte).is_err() {
+    if site.load() == Ok(byte) {
+        return;
+    }
+    counter::copy::on_code_patched(address, 1);
+    if site.store(byte).is_err() {
         patches::overwrite(site, &[byte]);
     }
 }
@@ -249,7 +254,7 @@ pub fn on_trap(task: &mut Task) -> bool {
     let Some(stall_point) = stall_points::find(task, address) else { return on_function_trap(task, address) };
 
     task.context().registers.rip = address;
-    task.is_at_stall_point = true;
+    task.is_between_instructions = true;
     stalls::at_stall_point(task, stall_point);
 
     // As on Linux, a signal that arrived during the stall is delivered before the instruction executes.

@@ -1,17 +1,17 @@
 //! Advances simulated time for a *busy* process, which neither blocks nor makes progress.
 //!
-//! Computation takes no simulated time. A goroutine that allocates in a loop causes only the Go runtime's own system
+//! A short computation takes no simulated time. A goroutine that allocates in a loop causes only the Go runtime's own system
 //! calls, so the clock would almost stand still, and a timer that should end the loop would never fire. This module
 //! therefore makes such a process sleep, to stand in for the time that its computation takes. All of its rules depend
 //! only on the seed and on the run so far.
 //!
-//! `spins` handles the simpler case of a single thread that polls.
+//! [`after_call`] also handles the simpler case of a single thread that polls with system calls.
 
 use crate::{calls, prelude::*};
 
 /// The number of idle (failed or read-only) system calls after which a process that never blocks is slowed down.
 ///
-/// It is higher than the per-thread threshold in `spins`. The waits that `spins` forces reset the process's count.
+/// It is higher than the per-thread threshold in [`after_call`], whose waits reset the process's count.
 const IDLE_CALLS_THRESHOLD: u64 = 512;
 
 /// Tracks how long a process has been running without blocking or making progress, to decide when to slow it down.
@@ -33,11 +33,43 @@ impl BusyState {
     pub const NONE: Self = Self { idle_calls: 0, throttled_threads: 0, clock_reads_until_delay: 0, heap_growths: 0 };
 }
 
+/// Counts the running thread's consecutive *idle* system calls, which fail or only query state, and makes a thread that
+/// keeps polling this way block for a while.
+///
+/// A call takes little simulated time, so one simulated second of polling would need a million of them. After every few
+/// hundred idle calls, the thread therefore waits for something to change, with a timeout that grows each time.
+pub fn after_call(task: &mut Task, result: Result) {
+    /// The number of consecutive idle system calls after which a polling thread is made to wait.
+    const IDLE_CALLS_PER_WAIT: u32 = 500;
+    /// The timeout of a polling thread's first forced wait. Each further one is twice as long.
+    const FIRST_WAIT_NS: u64 = 100_000;
+    /// The maximum number of times that the timeout doubles, which caps it at about a tenth of a second.
+    const DOUBLINGS_MAX: u32 = 10;
+
+    let is_idle = result.is_err() || calls::QUERIES.contains(task.number());
+    let idle_calls = if is_idle { task.thread().idle_calls + 1 } else { 0 };
+    task.thread().idle_calls = idle_calls;
+    let schedule = task.schedule();
+    schedule.idle_spins[schedule.holder as usize] = 0;
+
+    if idle_calls != 0 && idle_calls.is_multiple_of(IDLE_CALLS_PER_WAIT) {
+        let doublings = (idle_calls / IDLE_CALLS_PER_WAIT - 1).min(DOUBLINGS_MAX);
+        let until_ns = task.now_ns() + (FIRST_WAIT_NS << doublings);
+        // Ignore `EINTR`: the signal would have been delivered at the end of this call anyway.
+        let _ = waits::for_change(task, until_ns, OnSignal::Restart);
+        // Waiting cleared the count, but the next timeout depends on it.
+        task.thread().idle_calls = idle_calls;
+        reset(task);
+    } else {
+        count_for_process(task, idle_calls > 0);
+    }
+}
+
 /// Updates the process's count of idle system calls after a call, and may slow the process down. `is_idle` says that
 /// the call failed or only queried state. Any other call resets the count.
 ///
 /// Calls that affect only the process's own threads or memory are ignored.
-pub fn after_call(task: &mut Task, is_idle: bool) {
+fn count_for_process(task: &mut Task, is_idle: bool) {
     if calls::PROCESS_LOCAL.contains(task.number()) {
         return;
     }
@@ -72,7 +104,7 @@ pub fn on_heap_growth(task: &mut Task, length: usize) {
 }
 
 /// Clears the counters that mark the running process as busy, because it blocked or made progress.
-pub fn reset(task: &mut Task) {
+fn reset(task: &mut Task) {
     task.local.busy = BusyState::NONE;
 }
 

@@ -130,6 +130,14 @@ pub fn transcribe_spin(task: &mut Task) {
     }
 }
 
+/// Notes in the transcript, the text log for comparing runs, that the running thread's time slice ends after `ticks`.
+pub fn transcribe_slice(task: &mut Task, ticks: u64) {
+    if task.transcript.is_wanted {
+        let address = task.context().registers.rip;
+        begin_line(task, format_args!("computes for {ticks} ticks, up to {address:#x}\n"));
+    }
+}
+
 /// Adds the system call that just ended to the transcript, the text log for comparing runs. The line has the call's
 /// name, its path argument if any, and its result. Any data that it read or wrote follows after a tab.
 #[inline(never)]

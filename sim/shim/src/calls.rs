@@ -21,10 +21,11 @@
 use core::fmt;
 
 use crate::{
-    delays,
+    busy, counter, delays,
     kernel::{call, record::Kind, trace::Entry},
+    loop_rules::spins,
     prelude::*,
-    spins, stalls,
+    stalls,
 };
 
 /// Expands the system call table in `table.rs` into [`CALLS`], the list `TAGS` and the function `dispatch`.
@@ -148,7 +149,7 @@ enum Tag {
     /// The call is frequent, and its handler needs no registers except the arguments. `patches` may therefore rewrite
     /// the call site to jump straight into the shim, which avoids the cost of a signal.
     Fast,
-    /// The call does not count as progress, typically because it only queries state. `spins` assumes that a thread
+    /// The call does not count as progress, typically because it only queries state. `busy` assumes that a thread
     /// that keeps repeating such calls is waiting for something.
     Query,
     /// The call affects only the threads or the memory of its own process. `busy` ignores it when it decides whether
@@ -198,6 +199,7 @@ impl CallSet {
 /// traces the call, lets other threads run, and delivers pending signals.
 pub fn handle_syscall(task: &mut Task) -> usize {
     spins::stop_stepping(task);
+    counter::before_call(task);
     let thread_state = frames::thread_state(task);
     thread_state.clock_reads_since_syscall = 0;
     thread_state.cpu_reads_since_syscall = 0;
@@ -221,6 +223,7 @@ pub fn handle_syscall(task: &mut Task) -> usize {
         Err(ENOENT) if task.kernel.settings.cluster => libraries::retry_with_added_library(task),
         result => result,
     };
+    counter::after_handler(task, result);
     match result {
         Err(EMFILE) => open_files::end_run_if_real_limit_hit(task),
         Err(error @ (EXDEV | EROFS | EBUSY | ENETUNREACH)) => note_isolation_error(task, error),
@@ -237,7 +240,7 @@ pub fn handle_syscall(task: &mut Task) -> usize {
     }
 
     // Each of the remaining steps may let other threads or the harness run.
-    spins::after_call(task, result);
+    busy::after_call(task, result);
     record::report_if_watched(task);
     if task.delays.longest_ns != 0 || task.delays.switches {
         delays::after_call(task, result);
@@ -248,6 +251,7 @@ pub fn handle_syscall(task: &mut Task) -> usize {
     if stalls::are_enabled(task) {
         stalls::after_call(task);
     }
+    counter::grant_ticks(task);
     delivery::deliver(task);
     result.word()
 }

@@ -16,6 +16,7 @@ use core::{
 };
 
 use crate::{
+    counter::{self, Computation, ThreadPreemption},
     kernel::stalls::JournalEntry,
     prelude::*,
     start::{FAST_STACK_BYTES, STACK_BYTES, STACKS},
@@ -50,6 +51,10 @@ pub struct ThreadState {
     /// A stall that starts once the thread has released Python's global interpreter lock. There is none if its
     /// `duration_ns` is zero.
     pub deferred_stall: JournalEntry,
+    /// The thread's time slice, if its process counts jumps.
+    pub computation: Computation,
+    /// When the thread next stalls in generated code or in Python.
+    pub preemption: ThreadPreemption,
 }
 
 /// Describes one of the program's signal handlers that is running inside an interrupted system call, and the state to
@@ -89,6 +94,8 @@ pub fn reset_thread_state(task: &mut Task, stack: u32) {
     state.cpu_reads_since_syscall = 0;
     state.skips_stalls = false;
     state.is_new = false;
+    state.computation = Computation::NEW;
+    state.preemption = ThreadPreemption::NEW;
     state.deferred_stall.duration_ns = 0;
 }
 
@@ -125,7 +132,7 @@ unsafe extern "C" fn enter_handler(
     frame: usize,
     handler: usize,
 ) {
-    naked_asm!("push rbx; push rbp; push r12; push r13; push r14; push r15", "mov [rcx], rsp", "mov rsp, r8", "jmp r9")
+    naked_asm!("push rbx; push rbp; push r12; push r13; push r14; push r15", "mov [rcx], rsp", "mov rsp, r8", "mov [rip + {target}], r9; jmp {resume}", target = sym counter::TARGET, resume = sym counter::copy::continue_at_target)
 }
 
 /// Abandons the current stack, and returns from the [`enter_handler`] call that stored `saved_rsp`. This resumes the
@@ -233,8 +240,8 @@ pub fn run_handler(task: &mut Task, signal: u32, action: &Sigaction, info: &Sigi
     /// The stack space that is kept free below this function's frame, for the functions that it calls.
     const CALLEE_STACK_BYTES: usize = 1024;
 
-    // The handler sees the system call as interrupted. At a stall point there is no call, so `rax` must stay intact.
-    let saved_rax = if task.is_at_stall_point {
+    // The handler sees the system call as interrupted. If there is no call, `rax` must stay intact.
+    let saved_rax = if task.is_between_instructions {
         None
     } else {
         Some(core::mem::replace(&mut task.context().registers.rax, Result::<()>::Err(EINTR).word()))

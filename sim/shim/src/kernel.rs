@@ -27,6 +27,7 @@
 //! | `schedule` | the threads, and the choice of the next one to run |
 //! | `queues` | indexes the threads by state |
 //! | `pollers` | avoids switching to a polling thread that would find nothing ready |
+//! | `counter` | which processes count their jumps, and how they share a machine's CPU |
 //! | `process` | process creation and exit |
 //! | `futex` | futexes |
 //! | `signal` | which thread receives a signal, and when |
@@ -69,6 +70,8 @@ pub mod breakpoints;
 pub mod call;
 pub mod clock;
 pub mod costs;
+#[doc(hidden)]
+pub mod counter;
 pub mod crash;
 pub mod delays;
 #[doc(hidden)]

@@ -49,9 +49,8 @@
 //! | **Scheduling** | |
 //! | `turn` | passes the turn from thread to thread |
 //! | `waits` | blocks a call in simulated time |
-//! | `spins` | detects threads that busy-wait, and lets others run |
-//! | `unlocks` | detects busy-wait loops that use a mutex, by counting unlocks |
-//! | `go_preemption` | advances time while a test's goroutines only compute, so that Go preempts them |
+//! | `counter` | counts jumps, and ends the time slice of a thread that computes |
+//! | `loop_rules` | ends busy loops without the counter, for kernel versions 1 to 3 |
 //! | `busy` | advances time for a process that neither blocks nor makes progress |
 //! | **Faults** | |
 //! | `breakpoints` | counts function entries, and holds threads there |
@@ -76,15 +75,16 @@ mod breakpoints;
 mod busy;
 mod call_log;
 mod calls;
+mod counter;
 mod cpu;
 mod deadlines;
 mod delays;
 mod delivery;
 mod frames;
-mod go_preemption;
 mod guest;
 #[deny(unsafe_code)]
 pub mod kernel;
+mod loop_rules;
 mod mapped_code;
 mod patches;
 mod prelude;
@@ -93,14 +93,12 @@ mod real;
 mod record;
 mod runtime;
 mod seccomp;
-mod spins;
 mod stall_points;
 mod stalls;
 mod start;
 mod task;
 mod traps;
 mod turn;
-mod unlocks;
 mod vdso;
 mod waits;
 mod written;

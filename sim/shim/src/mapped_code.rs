@@ -4,14 +4,16 @@
 //! in the process's private copy of the code. The harness finds the bytes to change, once per file and run; see `scan`
 //! in the `machine` crate. Its list also includes the marker instructions for `unlocks` and `go_preemption`.
 //!
-//! Code that a program generates at run time is not patched, except for that of Java's HotSpot.
+//! Code that a program generates at run time is not patched, except for that of Java's HotSpot. The jump counter
+//! catches `cpuid` there if the process counts.
 
-use crate::{breakpoints, calls::limits::without_memory_limits, kernel::schedule::SCANS, prelude::*};
+use crate::{breakpoints, calls::limits::without_memory_limits, counter, kernel::schedule::SCANS, prelude::*};
 
 /// Prepares a new private, executable mapping of the file `fd`: applies the harness's byte patches, such as those for
 /// `cpuid`, and sets function breakpoints. `protection` is the protection that the program asked for.
 #[inline(never)]
 pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, file_offset: usize, protection: u32) {
+    counter::mappings::on_file_mapped(mapping, protection);
     let Some(stat) = real::fstat(fd).ok().filter(|stat| stat.is(S_IFREG)) else { return };
     let key = [stat.st_dev, stat.st_ino, stat.st_size, stat.st_ctime.ns()];
     if task.processor.changes_of(key).is_none() {

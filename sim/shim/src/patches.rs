@@ -15,6 +15,7 @@ use core::arch::naked_asm;
 
 use crate::{
     calls::{self, SYSCALL_NUMBER_LIMIT},
+    counter,
     prelude::*,
 };
 
@@ -59,7 +60,9 @@ unsafe extern "C" fn fast_path_entry() {
         "pop r9; pop r8; pop r10; pop rdx; pop rsi; pop rdi",
         "pop rcx",
         "pop rsp",
-        "jmp rcx",
+        "mov [rip + {target}], rcx; jmp {resume}",
+        target = sym counter::TARGET,
+        resume = sym counter::copy::continue_at_target,
         numbers = const SYSCALL_NUMBER_LIMIT,
         slow = sym slow_path,
         fast = sym calls::FAST,
@@ -180,6 +183,7 @@ fn area_near(areas: &mut [StubArea], near: usize) -> Option<&mut StubArea> {
     let mapped =
         real::map_anonymous(hint, STUB_BYTES * STUBS_PER_AREA, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE);
     area.begin = mapped.ok().filter(|begin| near.abs_diff(*begin) < JUMP_DISTANCE_MAX)?;
+    counter::mappings::on_stubs_mapped(area.begin, STUB_BYTES * STUBS_PER_AREA);
     Some(area)
 }
 
@@ -273,6 +277,8 @@ pub fn divert(task: &mut Task, site: Ptr<u8>, length: usize, parts: &[&[u8]]) ->
 /// Overwrites a few bytes of the program's code, making read-only pages writable for the duration. The bytes may span
 /// two pages, and each keeps its protection. Returns `None` on failure.
 pub fn overwrite(site: Ptr<u8>, code: &[u8]) -> Option<()> {
+    counter::copy::on_code_patched(site.address(), code.len());
+
     // No system call reports a page's protection. These pages hold code that the shim has read, so they are readable
     // and executable. To find out whether they are also writable, try to write back an unchanged byte.
     let is_read_only = |byte: &Ptr<u8>| byte.load().and_then(|same| byte.store(same)).is_err();

@@ -30,8 +30,14 @@ const SWITCH_DOUBLINGS_MAX: u64 = 4;
 /// identifies this hit. The result is false unless another thread wants the GIL, or may want it soon.
 pub fn should_switch(task: &Task, hit_seed: u64) -> bool {
     let one_in = SWITCH_ONE_IN_MIN << Random::new(task.stalls.selection.seed).below(SWITCH_DOUBLINGS_MAX + 1);
-    let may_be_wanted_soon = task.kernel.schedule.has_ready_sibling() || task.stalls.is_stalling(task.now_ns());
-    Random::new(hit_seed).one_in(one_in) && (may_be_wanted_soon || find_gil_waiter(task).is_some())
+    Random::new(hit_seed).one_in(one_in) && may_be_wanted(task)
+}
+
+/// Whether another thread is waiting for the GIL, or may do so soon.
+pub fn may_be_wanted(task: &Task) -> bool {
+    task.kernel.schedule.has_ready_sibling()
+        || task.stalls.is_stalling(task.now_ns())
+        || find_gil_waiter(task).is_some()
 }
 
 /// Makes another Python thread request the GIL, by timing out its wait early. `stall` is deferred until the running

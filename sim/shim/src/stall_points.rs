@@ -13,6 +13,7 @@
 use crate::{
     breakpoints::{INT3, write_code_byte},
     calls::limits::without_memory_limits,
+    counter,
     kernel::{
         schedule::LISTS_STALL_POINTS,
         stall_points::{Kind, Mapping, Mappings, Selection, StallPoint},
@@ -87,6 +88,11 @@ impl ProcessStallPoints {
         }
     }
 
+    /// Whether the process runs CPython. That is known only once its threads can stall.
+    pub fn is_python(&self) -> bool {
+        self.mappings.python_runtime != [0; 2]
+    }
+
     /// Whether an address is inside CPython's runtime state, which contains the global interpreter lock.
     pub fn is_in_python_runtime(&self, address: usize) -> bool {
         let [begin, end] = self.mappings.python_runtime;
@@ -123,7 +129,7 @@ pub fn refresh(task: &mut Task) {
         let [first, end] = mapping.point_range;
         for stall_point in &task.stall_points.points[first..end] {
             let Some(address) = address_in(mapping, stall_point) else { continue };
-            let was_written = if selection.needs_breakpoint(stall_point) {
+            let was_written = if needs_breakpoint(task, stall_point) {
                 replace_byte(task, address, stall_point.byte, INT3)
             } else if previous_selection.includes(stall_point) {
                 replace_byte(task, address, INT3, stall_point.byte)
@@ -221,7 +227,12 @@ pub fn is_needed(task: &Task, index: usize) -> bool {
     if stall_point.kind == Kind::Pause {
         return task.local.stall_points.traps_pauses;
     }
-    task.stalls.longest_ns != 0
-        && task.local.stall_points.may_race()
-        && task.stalls.selection.needs_breakpoint(stall_point)
+    task.stalls.longest_ns != 0 && task.local.stall_points.may_race() && needs_breakpoint(task, stall_point)
+}
+
+/// Whether the current selection calls for a breakpoint at a stall point. In Python's interpreter, the jump counter
+/// makes breakpoints unnecessary.
+fn needs_breakpoint(task: &Task, stall_point: &StallPoint) -> bool {
+    let is_counted = stall_point.kind == Kind::Interpreter && counter::copy::is_counting();
+    !is_counted && task.stalls.selection.needs_breakpoint(stall_point)
 }

@@ -15,8 +15,9 @@ use crate::{
         stalls::{EntryKind, JournalEntry},
         trace::mix,
     },
+    loop_rules::spins,
     prelude::*,
-    python_gil, spins, stall_points,
+    python_gil, stall_points,
 };
 
 /// A stall just before a process exits lasts this many times as long as the longest ordinary stall, so that the other

@@ -7,7 +7,7 @@
 use core::arch::naked_asm;
 
 use crate::{
-    calls, cpu,
+    calls, counter, cpu,
     kernel::{Layout, processor::OLD_FEATURES, schedule::THREADS, written::ExecutableName},
     mapped_code,
     prelude::*,
@@ -68,6 +68,7 @@ unsafe extern "C" fn start(stack: Ptr<usize>, image_fd: i32, is_first: bool) {
     let LoadAddresses { entry, loader_base, random } = rewrite_auxv(task, stack).expect("the kernel made the stack");
     name_process(task, is_first);
     random.fill(|bytes| task.kernel.random_bytes().fill(bytes)).expect("the kernel made the stack");
+    counter::on_program_start(task);
     mapped_code::patch_program(task, entry, loader_base);
     if is_first {
         seccomp::install();
@@ -220,7 +221,7 @@ pub fn is_shim_code(address: usize) -> bool {
 }
 
 /// Returns how many bytes the shim's own mappings count towards a resource limit: the image and the stacks for
-/// `RLIMIT_DATA`, the kernel model as well for `RLIMIT_AS`, and nothing for other limits.
+/// `RLIMIT_DATA`, the kernel model and the jump counter as well for `RLIMIT_AS`, and nothing for other limits.
 pub fn mapped_bytes(resource: u32) -> usize {
     unsafe extern "C" {
         /// The end of the image, defined by `image.ld`.
@@ -230,7 +231,7 @@ pub fn mapped_bytes(resource: u32) -> usize {
     let private = image_bytes + THREADS * STACK_BYTES;
     match resource {
         RLIMIT_DATA => private,
-        RLIMIT_AS => private + size_of::<Layout>().next_multiple_of(PAGE_SIZE),
+        RLIMIT_AS => private + size_of::<Layout>().next_multiple_of(PAGE_SIZE) + counter::copy::reserved_bytes(),
         _ => 0,
     }
 }

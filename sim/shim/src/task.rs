@@ -28,8 +28,8 @@ use crate::{
     breakpoints::ProcessBreakpoints,
     busy::BusyState,
     calls::{aio::Contexts, lookups::StartupPaths, maps::Mappings, shared::Regions},
+    counter::ProcessCounter,
     frames::ThreadState,
-    go_preemption::EntryCounter,
     kernel::{
         Files, Kernel, Layout, RECORD_BYTES, Shared,
         breakpoints::Breakpoints,
@@ -55,12 +55,15 @@ use crate::{
         user::{Identity, Users},
         written::{ExecutableName, Written},
     },
+    loop_rules::{
+        go_preemption::EntryCounter,
+        spins::{LOOP_INSTRUCTIONS_MAX, SpinDetector},
+        unlocks::UnlockCounter,
+    },
     patches::Patches,
     prelude::*,
-    spins::{LOOP_INSTRUCTIONS_MAX, SpinDetector},
     stall_points::ProcessStallPoints,
     start::{STACK_BYTES, STACKS},
-    unlocks::UnlockCounter,
 };
 
 /// The context of the one running thread while it is inside the shim, for example to handle a system call.
@@ -116,9 +119,9 @@ pub struct Task<'a> {
     pub sharing: ModelField<Sharing, { offset_of!(Layout, sharing) }>,
     /// The shim's private state for this process.
     pub local: ProcessStateRef,
-    /// Whether the thread entered the shim at a stall point's breakpoint. If so, `rax` holds a live value of the
-    /// program's, and must not be overwritten with a system call result.
-    pub is_at_stall_point: bool,
+    /// Whether the thread entered the shim at a stall point or at the end of a time slice. If so, `rax` holds a live
+    /// value of the program's, and must not be overwritten with a system call result.
+    pub is_between_instructions: bool,
     /// The number of the system call that is being handled.
     number: usize,
     /// The raw arguments of the system call that is being handled.
@@ -154,6 +157,8 @@ pub struct ProcessState {
     pub aio_contexts: Contexts,
     /// The stubs that patched instructions in the program's code jump to.
     pub patches: Patches,
+    /// The jump counter's single steps and accounts.
+    pub counter: ProcessCounter,
     /// The progress of the current check for a busy-wait loop.
     pub spin_detector: SpinDetector,
     /// A hash of the instruction addresses in the most recently confirmed busy-wait loop. It lets `spins` confirm the
@@ -219,7 +224,7 @@ impl<'a> Task<'a> {
             stall_points: ModelField::NEW,
             sharing: ModelField::NEW,
             local: ProcessStateRef(PhantomData),
-            is_at_stall_point: false,
+            is_between_instructions: false,
             number,
             arguments,
             context,
@@ -360,7 +365,7 @@ pub struct ProcessStateRef(PhantomData<*mut ProcessState>);
 struct ProcessStateCell(UnsafeCell<ProcessState>);
 
 // SAFETY: only the thread that holds the turn accesses the contents, through `ProcessStateRef` or
-// `is_stepping_over_breakpoint`.
+// `is_stepping`.
 unsafe impl Sync for ProcessStateCell {}
 
 /// The shim's private state for this process. Access it through [`Task::local`].
@@ -376,6 +381,7 @@ static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(Proces
     regions: Regions::NONE,
     aio_contexts: Contexts::NONE,
     patches: Patches::NONE,
+    counter: ProcessCounter::NEW,
     spin_detector: SpinDetector::IDLE,
     last_spin_hash: 0,
     unlocks: UnlockCounter::NONE,
@@ -389,13 +395,14 @@ static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(Proces
     clock_reads: (0, 0),
 }));
 
-/// Whether the running thread is single-stepping over an instruction whose breakpoint is temporarily removed.
+/// Whether the running thread is single-stepping for the jump counter, or over a breakpoint.
 ///
 /// The trap handler calls this to decide whether it may create a [`Task`], because the thread has no other task during
 /// such a step.
-pub fn is_stepping_over_breakpoint() -> bool {
+pub fn is_stepping() -> bool {
     // SAFETY: only the thread that holds the turn uses the state, and the reference is dropped immediately.
-    unsafe { (*PROCESS_STATE.0.get()).breakpoints.is_stepping() }
+    let state = unsafe { &*PROCESS_STATE.0.get() };
+    state.breakpoints.is_stepping() || state.counter.is_stepping()
 }
 
 impl Deref for ProcessStateRef {

@@ -10,7 +10,15 @@
 
 use core::arch::{asm, naked_asm};
 
-use crate::{breakpoints, calls, cpu, go_preemption, guest, patches, prelude::*, spins, start, task, unlocks};
+use crate::{
+    breakpoints, calls,
+    counter::{self, copy},
+    cpu, guest,
+    loop_rules::{self, go_preemption, spins, unlocks},
+    patches,
+    prelude::*,
+    start, task,
+};
 
 /// The signature of a signal handler that is installed with `SA_SIGINFO`.
 type SignalHandler = unsafe extern "C" fn(u32, &Siginfo, &mut Context);
@@ -55,9 +63,10 @@ unsafe extern "C" fn on_syscall(_: u32, _: &Siginfo, context: &mut Context) {
     let task = &mut unsafe { Task::enter(Some(context)) };
     frames::unwind_abandoned_handlers(task);
     if task.number() == __NR_rt_sigreturn {
+        counter::cancel_steps(task);
         frames::sigreturn(task);
         delivery::deliver(task);
-        return;
+        return copy::resume(&mut context.registers);
     }
 
     if task.kernel.settings.fast {
@@ -65,6 +74,7 @@ unsafe extern "C" fn on_syscall(_: u32, _: &Siginfo, context: &mut Context) {
     }
     task.context().registers.rax = calls::handle_syscall(task);
     patches::resume_in_stub_if_patched(task);
+    copy::resume(&mut context.registers);
 }
 
 /// Handles `SIGILL`, `SIGBUS`, `SIGFPE` and `SIGSEGV`.
@@ -75,6 +85,8 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
     if guest::recover_from_copy_fault(&mut context.registers) {
         return;
     }
+    let fault_address = context.registers.rip;
+    let is_exit_from_copy = copy::restore_registers(&mut context.registers);
     let is_in_shim = start::is_shim_code(context.registers.rip);
     // SAFETY: either the program's code was running, or the shim has a bug, and its interrupted task never resumes.
     let task = &mut unsafe { Task::enter(Some(context)) };
@@ -82,6 +94,22 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
         delivery::die(task, signal);
     }
 
+    if is_exit_from_copy {
+        counter::on_exit(task);
+    } else {
+        let mut info = *info;
+        // For `SIGILL` and `SIGFPE`, these words hold `si_addr`, the address of the instruction.
+        if info.details.bytes() == fault_address.bytes() {
+            info.details.bytes_mut().copy_from_slice(task.context().registers.rip.bytes());
+        }
+        handle_fault(task, signal, &info);
+    }
+    copy::resume(&mut context.registers);
+}
+
+/// Handles a fault of one of the program's instructions, which `rip` points to.
+fn handle_fault(task: &mut Task, signal: u32, info: &Siginfo) {
+    counter::cancel_steps(task);
     // Linux reports `SI_KERNEL` for instructions that user code is not allowed to execute.
     let is_forbidden = info.si_code == SI_KERNEL;
     // Decode the instruction first, because finishing a single step puts the breakpoint back over it. The step cannot
@@ -106,11 +134,22 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
 /// For `SIGTRAP`, Linux sets `si_code` to `SI_KERNEL` after `int3` and `int 3`, to `TRAP_BRKPT` after `icebp`, and to
 /// another value after a single step.
 unsafe extern "C" fn on_trap_or_interrupt(signal: u32, info: &Siginfo, context: &mut Context) {
+    if signal == INTERRUPT && copy::is_counting() {
+        return;
+    }
+    if copy::contains(context.registers.rip) {
+        // The program has set the trap flag itself, which the simulation ignores.
+        context.registers.eflags &= !TRAP_FLAG;
+        return;
+    }
     // Inside the shim, the thread may be waiting for the turn, handling a system call, or reading a clock.
     if start::is_shim_code(context.registers.rip) {
-        if signal == SIGTRAP && task::is_stepping_over_breakpoint() {
-            // SAFETY: the stepped instruction was a call into the vDSO, which has not created its task yet.
-            breakpoints::finish_step(&mut unsafe { Task::enter(Some(context)) });
+        if signal == SIGTRAP && task::is_stepping() {
+            // SAFETY: the stepped instruction was a call or a jump into the shim, which has not created its task yet.
+            let task = &mut unsafe { Task::enter(Some(context)) };
+            breakpoints::finish_step(task);
+            counter::cancel_steps(task);
+            copy::resume(&mut context.registers);
         }
         return;
     }
@@ -119,9 +158,10 @@ unsafe extern "C" fn on_trap_or_interrupt(signal: u32, info: &Siginfo, context: 
     let task = &mut unsafe { Task::enter(Some(context)) };
     if signal == INTERRUPT {
         if !task.local.breakpoints.is_stepping() {
-            spins::on_interrupt(task);
+            if loop_rules::apply(task) { spins::on_interrupt(task) } else { counter::on_interrupt(task) }
         }
     } else if matches!(info.si_code, SI_KERNEL | TRAP_BRKPT) {
+        counter::cancel_steps(task);
         let is_shim_breakpoint = info.si_code == SI_KERNEL && breakpoints::on_trap(task);
         if !is_shim_breakpoint {
             // The program's own instruction trapped. The thread may have been stepping over it, if it is the first
@@ -132,9 +172,10 @@ unsafe extern "C" fn on_trap_or_interrupt(signal: u32, info: &Siginfo, context: 
     } else {
         let was_only_for_breakpoint = breakpoints::finish_step(task);
         if !was_only_for_breakpoint {
-            spins::on_step(task);
+            if loop_rules::apply(task) { spins::on_step(task) } else { counter::on_step(task) }
         }
     }
+    copy::resume(&mut context.registers);
 }
 
 /// The `sa_restorer` for the shim's own signal handlers, which makes the real `rt_sigreturn` call.

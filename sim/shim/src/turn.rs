@@ -11,9 +11,10 @@ use core::sync::atomic::{
 };
 
 use crate::{
-    breakpoints,
+    breakpoints, counter,
     kernel::{
         Shared,
+        counter::NO_CALL,
         schedule::{EXECUTES, HARNESS, SharedThread, State, TURN},
     },
     prelude::*,
@@ -36,6 +37,7 @@ pub fn shared_thread(slot: u32) -> &'static SharedThread {
 /// Lets the scheduler choose which thread runs next, and sleeps until this thread may run again. Returns immediately if
 /// the scheduler chooses this thread.
 pub fn pass(task: &mut Task) {
+    counter::collect_ticks(task);
     let current = task.schedule().holder;
     let next = choose_next(task);
     if next == current {
@@ -44,7 +46,8 @@ pub fn pass(task: &mut Task) {
 
     // If a test hangs, the harness uses these registers to show where each thread is blocked.
     if let Some(registers) = task.unwind_registers() {
-        task.crash.wait_sites[current as usize] = (registers, task.number());
+        let call = if task.is_between_instructions { NO_CALL } else { task.number() };
+        task.crash.wait_sites[current as usize] = (registers, call);
     }
     // SAFETY: the task is only used for `wait` afterwards.
     unsafe { hand_to(task, next) };
@@ -132,11 +135,13 @@ pub fn wait(task: &mut Task, slot: u32) {
 }
 
 /// Prepares a thread that just received the turn (the exclusive right to run). It selects the thread's fast-path stack,
-/// waits for any exiting thread or process to be gone, and sets any breakpoints that the harness added meanwhile.
+/// waits for any exiting thread or process to be gone, sets any breakpoints that the harness added meanwhile, and
+/// continues the thread's time slice.
 pub fn on_acquired(task: &mut Task) {
     frames::activate_fast_stack(task);
     wait_for_pending_exit(task);
     breakpoints::refresh(task);
+    counter::grant_ticks(task);
 }
 
 /// Waits in real time until the thread or process that just exited in the model is also gone in the real kernel.

@@ -13,7 +13,12 @@ use crate::{
 
 /// Defines a vDSO entry point for each of the given system call handlers.
 macro_rules! functions {
-    ($($family:ident::$name:ident($($parameter:ident: $kind:ty),*);)*) => {$(
+    ($($family:ident::$name:ident($($parameter:ident: $kind:ty),*);)*) => {
+        /// Whether `address` is the start of one of the vDSO's functions.
+        pub fn is_function(address: usize) -> bool {
+            [$($name as *const () as usize),*].contains(&address)
+        }
+    $(
         /// A vDSO entry point, which aligns the stack if necessary and then runs the system call's handler.
         ///
         /// Linux's vDSO accepts a stack that is not 16-byte aligned, and old Go runtimes rely on that, but the handler

@@ -139,7 +139,7 @@ fn create_file(path: &Path) -> Result<File, Stop> {
 /// Takes the run through all of its phases. If it passes, checks that it tested enough, and then tries the power losses
 /// that its `sweep` steps picked.
 fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
-    let played = script::run_all_phases(world, inputs);
+    let played = script::run_all_phases(world, inputs).and_then(|()| script::endless_loops::await_suspect(world));
     let mut end = ScriptEnd { is_complete: played.is_ok(), failure: None, possible_mistake: None, sweep_suspect: None };
 
     let checked = played
@@ -205,9 +205,9 @@ fn build_response(
     let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure: end.failure };
     let mut result = RunResult::new(original_plan, ended, record);
     result.cases = workloads::test::cases(world);
-    // Real time determines where an endless loop is stopped, so two such runs agree only on the failure itself. Clear
-    // the fields that would differ in a replay.
-    if world.cluster().endless_loop().is_some() {
+    // Without the jump counter, real time determines where an endless loop is stopped, so two such runs agree only on
+    // the failure itself. Clear the fields that would differ in a replay.
+    if world.cluster().endless_loop().is_some() && !world.cluster().has_jump_counter() {
         result.verdict.step = 0;
         result.verdict.trace = 0;
         result.trace_hash = 0;
@@ -227,8 +227,9 @@ fn build_response(
         result.set_state(&FailureState { plan: original_plan.to_string(), disks: disks.collect(), failed, notes });
     } else {
         let compared = workloads::operations::compared_line_kinds(world);
-        if !compared.is_empty() {
-            result.notes = result::SystemNotes::new(&RunNotes { compared, ..RunNotes::default() });
+        let counts_all_jumps = world.cluster().counts_all_jumps();
+        if !compared.is_empty() || counts_all_jumps {
+            result.notes = result::SystemNotes::new(&RunNotes { compared, counts_all_jumps, ..RunNotes::default() });
         }
     }
     result.losses = std::mem::take(&mut world.cluster().losses.happened);
@@ -260,6 +261,7 @@ fn failure_notes(world: &mut World<'_>) -> RunNotes {
         longest_delay_ns: world.delays().longest_ns().max(stall_totals.longest_ns),
         groups_of_delays: stall_totals.groups,
         stalls,
+        counts_all_jumps: world.cluster().counts_all_jumps(),
         test: workloads::test::notes(world),
         timed: workloads::test::timed_files(world),
         ..RunNotes::default()

@@ -60,6 +60,8 @@ enum Site {
     Code { function: String, line: Option<(String, u32)> },
     /// Between two Python bytecodes.
     Bytecode,
+    /// In a thread that runs generated code, as in Java.
+    GeneratedCode,
     /// Before the thread's first system call.
     Start,
     /// At the end of the system call with this name.
@@ -159,6 +161,7 @@ impl StallDescription {
         let action = match &self.site {
             Site::Code { .. } => format!("stalls for {lasting} in {}", self.site.name()),
             Site::Bytecode => format!("stalls for {lasting} between two bytecodes of Python"),
+            Site::GeneratedCode => format!("stalls for {lasting} in generated code"),
             Site::Start => format!("stalls for {lasting} at its start"),
             Site::Call(call) => format!("stalls for {lasting} after `{call}`"),
             Site::Exit => format!("stalls for {lasting} before its process exits"),
@@ -181,6 +184,7 @@ impl From<cluster::Site> for Site {
                 line: line.map(|(path, line)| (file_name(&path), line)),
             },
             cluster::Site::Bytecode => Self::Bytecode,
+            cluster::Site::GeneratedCode => Self::GeneratedCode,
             cluster::Site::Start => Self::Start,
             cluster::Site::Call(call) => Self::Call(call.to_owned()),
             cluster::Site::Exit => Self::Exit,
@@ -190,9 +194,9 @@ impl From<cluster::Site> for Site {
 }
 
 impl Site {
-    /// Whether the site is in compiled code or Python code, as opposed to at a system call.
+    /// Whether the site is in the program's code, as opposed to at a system call.
     fn is_in_code(&self) -> bool {
-        matches!(self, Self::Code { .. } | Self::Bytecode)
+        matches!(self, Self::Code { .. } | Self::Bytecode | Self::GeneratedCode)
     }
 
     /// Returns the words by which a report refers to the site, such as a function name with its file and line.
@@ -201,6 +205,7 @@ impl Site {
             Self::Code { function, line: Some((file, line)) } => format!("`{function}` at {file}:{line}"),
             Self::Code { function: name, line: None } | Self::Call(name) => format!("`{name}`"),
             Self::Bytecode => "Python code".to_owned(),
+            Self::GeneratedCode => "generated code".to_owned(),
             Self::Start => "its first call".to_owned(),
             Self::Exit => "`exit_group`".to_owned(),
             Self::SpuriousWakeUp => "`futex`".to_owned(),

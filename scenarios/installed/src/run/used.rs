@@ -51,6 +51,9 @@ pub struct RunNotes {
     pub targets: BTreeMap<usize, usize>,
     /// The steps that took effect, with their times, in the order in which they did so.
     pub timings: Vec<StepTiming>,
+    /// Whether all processes counted their jumps, which the saved plan must then say.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub counts_all_jumps: bool,
     /// Whether any power loss in the run discarded an unsynced write.
     pub has_lost_writes: bool,
     /// The number of system calls, and the simulated nanoseconds, from the end of the faults to the end of the run.

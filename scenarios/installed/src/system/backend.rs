@@ -157,6 +157,14 @@ impl Backend for Installed {
         plan.erase_plan(delays::with_other_seed(plan.typed(), seed))
     }
 
+    fn plan_as_run(&self, plan: &AnyPlan, result: &RunResult) -> AnyPlan {
+        let mut typed = plan.typed::<Installed>();
+        if result.notes.typed::<crate::run::used::RunNotes>().counts_all_jumps {
+            typed.knobs.set(crate::spec::knobs::COUNT_JUMPS, true);
+        }
+        plan.erase_plan(typed)
+    }
+
     fn caveats(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
         explain::caveats(&plan.typed(), result)
     }

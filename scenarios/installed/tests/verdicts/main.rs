@@ -15,6 +15,7 @@ mod commands;
 mod compilers;
 mod containers;
 mod copies;
+mod counter;
 mod crash_points;
 mod dates;
 mod differences;

@@ -147,6 +147,12 @@ pub trait Backend: Sync {
         AnyPlan { seed, ..plan.clone() }
     }
 
+    /// Returns the plan to save for `result`. A run may settle a choice that its plan left open, which a replay must
+    /// then make in the same way.
+    fn plan_as_run(&self, plan: &AnyPlan, _result: &RunResult) -> AnyPlan {
+        plan.clone()
+    }
+
     /// For a saved failing plan that now passes, returns sentences that say what this pass does not prove.
     fn caveats(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<String> {
         Vec::new()

@@ -240,7 +240,7 @@ impl AnyPlan {
     /// Reenact build that ran the plan.
     pub(crate) fn to_saved_text(&self, result: &RunResult, build: &str) -> String {
         let recorded = Recorded::of(&result.verdict, build);
-        let mut text = Self { recorded: Some(recorded), ..self.clone() }.to_string();
+        let mut text = Self { recorded: Some(recorded), ..self.system.backend.plan_as_run(self, result) }.to_string();
 
         if result.verdict.class.is_violation() {
             if let Some(details) = result.failure_details() {

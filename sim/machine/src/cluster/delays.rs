@@ -53,9 +53,9 @@ impl Cluster {
     }
 
     /// Makes simulated time pass while goroutines compute without system calls, so that the Go runtime preempts them.
-    /// Call it before the first program starts.
+    /// Call it before the first program starts. In kernel versions with the jump counter, the counter does that.
     pub fn preempt_goroutines(&mut self) {
-        self.memory.processor().marks_go = true;
+        self.memory.processor().marks_go = !self.has_jump_counter();
     }
 
     /// Removes and returns the delays that began at or before `until_ns`.

@@ -14,9 +14,9 @@ use std::{
 
 use super::{Cluster, HostId};
 use crate::{
-    CALLS, DISK, MACHINE_DIR, MachineError, Support, isolate,
+    CALLS, DISK, MACHINE_DIR, MachineError, Support, crash, isolate,
     kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
-    progress::ProgressReporter,
+    progress::{EndlessLoop, ProgressReporter},
     root::{self, per_machine::WRITABLE_DIRS},
 };
 
@@ -79,7 +79,7 @@ impl Cluster {
     /// Stops all programs with SIGSTOP, and returns the error for whichever of the [`Limits`] the run exceeded.
     pub(super) fn exceeded_limit_error(&mut self) -> MachineError {
         if self.limits.is_clock_standing_still(&self.progress) {
-            return self.standstill_error();
+            return if self.has_jump_counter() { self.restart_with_counter() } else { self.standstill_error() };
         }
         isolate::stop_all_others();
         if self.limits.is_past_deadline() { self.deadline_error() } else { self.out_of_space_error() }
@@ -187,9 +187,19 @@ impl Cluster {
         MachineError { action, source: io::Error::other(problem) }
     }
 
+    /// Describes the loop in which the shim last saw the running thread, without claiming that it is endless.
+    pub(super) fn describe_loop(&mut self) -> EndlessLoop {
+        let kernel = self.memory.kernel();
+        let process = kernel.schedule.process();
+        let pid = kernel.schedule.processes[process as usize].pid;
+        let location = crash::describe_address(pid, kernel.end_details[0]);
+        let name = process_name_and_cpu_times(pid).map(|(name, _)| name).unwrap_or_default();
+        EndlessLoop { program: self.owning_program(process), process: name, location, is_endless: false }
+    }
+
     /// Returns the start of an error message about the process that is currently running. It contains the simulated
     /// time and the names of the process and its machine, as in "at 1.5s, `etcd` on `db-1`".
-    fn describe_running_process(&mut self) -> String {
+    pub(super) fn describe_running_process(&mut self) -> String {
         let schedule = &self.memory.kernel().schedule;
         let process = schedule.processes[schedule.process() as usize];
         let name = match process_name_and_cpu_times(process.pid) {
@@ -218,7 +228,7 @@ pub(super) fn process_name_and_cpu_times(pid: u32) -> Option<(String, [Duration;
 
 /// Returns ", last in LOCATION", which tells the user where a looping thread was last seen. Returns an empty string if
 /// the location is unknown.
-fn last_seen_suffix(location: Option<String>) -> String {
+pub(super) fn last_seen_suffix(location: Option<String>) -> String {
     location.map(|location| format!(", last in {location}")).unwrap_or_default()
 }
 

@@ -8,7 +8,7 @@ use std::fs;
 use super::{Cluster, HostId};
 use crate::{
     crash,
-    kernel::{call, schedule::State, signal::Effect},
+    kernel::{call, counter::NO_CALL, schedule::State, signal::Effect},
     root,
 };
 
@@ -17,7 +17,8 @@ use crate::{
 pub struct ProcessStacks {
     /// The name of the process.
     pub name: String,
-    /// For each thread, the system call that it is waiting in, and its stack, innermost frame first.
+    /// For each thread, the system call that it is waiting in, and its stack, innermost frame first. The call is empty
+    /// if the thread is computing.
     pub threads: Vec<(&'static str, Vec<String>)>,
 }
 
@@ -45,7 +46,8 @@ impl Cluster {
         let mut threads = Vec::new();
         for slot in slots {
             let (registers, call_number) = self.memory.blocked_call(slot);
-            threads.push((call::name(call_number), crash::blocked_frame_names(pid, registers).unwrap_or_default()));
+            let call = if call_number == NO_CALL { "" } else { call::name(call_number) };
+            threads.push((call, crash::blocked_frame_names(pid, registers).unwrap_or_default()));
         }
         ProcessStacks { name, threads }
     }

@@ -68,6 +68,8 @@ pub enum Site {
     },
     /// Between two Python bytecodes.
     Bytecode,
+    /// In a thread that runs code that its runtime has generated, as in Java.
+    GeneratedCode,
     /// Just before the thread's first system call.
     Start,
     /// Just after the system call with this name.
@@ -183,6 +185,8 @@ impl Cluster {
                 Site::Code { function, line: source.line }
             }
             EntryKind::Call => Site::Call(call::name(subject)),
+            EntryKind::Bytecode => Site::Bytecode,
+            EntryKind::GeneratedCode => Site::GeneratedCode,
             EntryKind::Start => Site::Start,
             EntryKind::Exit => Site::Exit,
             _ => Site::SpuriousWakeUp,

@@ -43,6 +43,14 @@ struct Activity {
     tid: Option<u32>,
 }
 
+/// A thread for which [`Memory::wait`] has given up waiting.
+pub struct StuckThread {
+    /// Its ID, or `None` if the shim has not started intercepting its calls yet.
+    pub tid: Option<u32>,
+    /// Whether it has used too much CPU time, as opposed to none for too long.
+    pub is_computing: bool,
+}
+
 impl Memory {
     /// Lets the thread in slot `next` run in place of the harness. The harness must then [`wait`](Memory::wait) until
     /// it may run again.
@@ -64,13 +72,12 @@ impl Memory {
     /// is polled with the current simulated time.
     ///
     /// A thread that uses `grace + check_interval` of CPU time without a system call is interrupted, so that the shim
-    /// can check whether it is spinning. If the thread continues for much longer, this gives up. The error is the
-    /// thread's ID, or `None` if the shim was not yet intercepting its calls.
+    /// can check whether it is spinning. If the thread continues for much longer, this gives up.
     pub fn wait(
         &mut self,
         [grace, check_interval]: [Duration; 2],
         is_over: impl Fn(u64) -> bool,
-    ) -> Result<(), Option<u32>> {
+    ) -> Result<(), StuckThread> {
         let mut last_activity = None;
         let mut watchdog = self.start_watchdog(Duration::ZERO, check_interval, Duration::ZERO);
         while !self.wait_for_turn(watchdog.sleep_time()) && !is_over(self.sample_now_ns()) {
@@ -81,14 +88,14 @@ impl Memory {
                 watchdog = self.start_watchdog(cpu_time, check_interval, grace);
                 continue;
             }
-            match watchdog.poll(cpu_time) {
+            match watchdog.poll(cpu_time, self.stuck_cpu_time) {
                 Action::Wait => {}
                 Action::Interrupt => {
                     if let Some(tid) = activity.tid {
                         isolate::interrupt(tid);
                     }
                 }
-                Action::GiveUp => return Err(activity.tid),
+                Action::GiveUp { is_computing } => return Err(StuckThread { tid: activity.tid, is_computing }),
             }
         }
         Ok(())

@@ -9,8 +9,8 @@ use core::arch::asm;
 
 use crate::{
     kernel::breakpoints::{Goroutine, WATCHES},
+    loop_rules::spins,
     prelude::*,
-    spins,
 };
 
 /// The offset of `stackguard0` in the Go runtime's `g` structure, which describes a goroutine.

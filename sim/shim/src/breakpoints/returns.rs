@@ -4,7 +4,7 @@
 //! because the C++ and Go unwinders read it. Other threads that hit the breakpoint step over it.
 
 use super::{INT3, goroutines, step_over, write_code_byte};
-use crate::{kernel::breakpoints::Entered, prelude::*, spins, stall_points};
+use crate::{kernel::breakpoints::Entered, loop_rules::spins, prelude::*, stall_points};
 
 /// The maximum number of function returns that plan steps can be waiting for in one process. Further ones are ignored.
 const AWAITED_RETURNS_MAX: usize = 16;

@@ -8,7 +8,7 @@ use core::{arch::naked_asm, sync::atomic::Ordering::Relaxed};
 
 use super::{futex, lookups, maps, permissions};
 use crate::{
-    breakpoints,
+    breakpoints, counter,
     kernel::schedule::{Key, State, Wait, WaitKind},
     prelude::*,
     start::{STACK_BYTES, STACKS},
@@ -179,6 +179,7 @@ unsafe extern "C" fn child_entry(slot: u32) -> ! {
     let task = &mut unsafe { Task::enter(None) };
     turn::on_acquired(task);
     turn::enable_syscall_dispatch(task);
+    counter::copy::resume(&mut frames::thread_state(task).initial_context.registers);
     // SAFETY: `clone_sharing_memory` copied this context from one that the kernel made, and the task ends here.
     unsafe { traps::resume(&frames::thread_state(task).initial_context) }
 }

@@ -3,7 +3,7 @@
 //! Programs usually read clocks through the vDSO, which runs these handlers without a system call. Computation takes no
 //! simulated time, so a loop that polls a clock would never end. Each read therefore advances the clock a little.
 
-use crate::{busy, prelude::*, spins};
+use crate::{busy, loop_rules::spins, prelude::*};
 
 /// The simulated time that one clock read takes. Without it, a loop that waits for a certain time would never end.
 const CLOCK_READ_NS: u64 = 50;

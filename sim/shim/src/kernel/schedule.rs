@@ -14,6 +14,7 @@ mod thread;
 
 pub use self::thread::{Key, SharedThread, State, Thread, Wait, WaitKind};
 use super::{
+    counter::Counter,
     pollers::Pollers,
     process::{INITIAL_OPEN_FILE_LIMITS, NO_PARENT},
     queues::{Queue, Queues},
@@ -152,6 +153,9 @@ pub struct Schedule {
     pub(super) thread_cpu_ns: [u64; THREADS],
     /// The simulated CPU time that the process in each slot has used.
     pub(super) process_cpu_ns: [u64; PROCESSES],
+    /// The settings and the shared state of the jump counter.
+    #[doc(hidden)]
+    pub counter: Counter,
     /// For each thread slot, the number of *idle* spins since the thread's last system call. In a spin, a busy-waiting
     /// thread lets others run. A spin is idle if no thread made a call since the previous spin of any thread.
     pub(crate) idle_spins: [u32; THREADS],
@@ -199,6 +203,7 @@ impl Schedule {
             pollers: Pollers::NONE,
             thread_cpu_ns: [0; THREADS],
             process_cpu_ns: [0; PROCESSES],
+            counter: Counter::OFF,
             idle_spins: [0; THREADS],
             version: super::version::FIRST,
         }
@@ -215,6 +220,11 @@ impl Schedule {
     /// Advances the simulated time by `ns`, and charges it as CPU time to the running thread and its process.
     pub fn work(&mut self, ns: u64) {
         self.now_ns += ns;
+        self.charge_cpu(ns);
+    }
+
+    /// Adds `ns` to the CPU time of the running thread and its process.
+    pub(crate) fn charge_cpu(&mut self, ns: u64) {
         self.thread_cpu_ns[self.holder as usize] += ns;
         self.process_cpu_ns[self.process() as usize] += ns;
     }
@@ -265,6 +275,7 @@ impl Schedule {
         self.update_thread(slot, |thread| *thread = Thread { tid, stack, ..Thread::ready(process) });
         self.thread_cpu_ns[slot as usize] = 0;
         self.idle_spins[slot as usize] = 0;
+        self.counter.silent_ticks[slot as usize] = 0;
         self.threads_used = self.threads_used.max(slot + 1);
         Some(slot)
     }

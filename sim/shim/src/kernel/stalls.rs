@@ -113,6 +113,10 @@ pub enum EntryKind {
     Exit,
     /// The thread's futex wait returned without a wake-up.
     SpuriousWakeUp,
+    /// The jump counter stopped a Python thread, which then released the interpreter lock.
+    Bytecode,
+    /// The jump counter stopped a thread that runs generated code.
+    GeneratedCode,
 }
 
 /// An entry of the stall journal, which failure reports use: a stall, a spurious wake-up, or a point that another

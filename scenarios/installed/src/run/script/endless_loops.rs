@@ -1,18 +1,37 @@
 //! Reports a server that is stuck in an endless loop as a liveness violation.
 //!
-//! The simulator detects a busy loop by its CPU time, and aborts the run. A loop that waits for another thread looks
-//! the same, although it would end on a real Linux. If that explanation is possible, the run has no verdict.
+//! The simulator aborts a run in which a thread computes for too long without a system call. If the loop may be waiting
+//! for something, such as the end of a fault, the run has no verdict.
 
 use harness::{event::Text, plan::Nanos, run::Failure};
 
 use crate::{
     facts::{Fact, frozen},
     log_tail::display_line,
-    run::{core::Phase, parts::programs::Owner, world::World},
+    run::{
+        core::{Phase, Stop},
+        parts::programs::Owner,
+        world::World,
+    },
 };
 
-/// A busy loop counts as endless once the other threads have run for this much simulated time without ending it.
+/// Without the jump counter, a busy loop counts as endless once the other threads have run for this much simulated time
+/// without ending it.
 pub const ENDLESS_AFTER: Nanos = Nanos::secs(10);
+
+/// A thread that has computed for this long without a system call when the run ends may be in an endless loop.
+const SUSPECT_AFTER: Nanos = Nanos::millis(100);
+
+/// Extends a run with servers for as long as a thread stays in one long computation. That either ends, or the simulator
+/// aborts the run. Otherwise an endless loop would pass whenever it begins late in the run.
+pub fn await_suspect(world: &mut World<'_>) -> Result<(), Stop> {
+    let mut computed_ns = SUSPECT_AFTER.0;
+    while world.system().has_servers() && world.cluster().longest_computation_ns() > computed_ns {
+        computed_ns = world.cluster().longest_computation_ns();
+        world.run_for(SUSPECT_AFTER)?;
+    }
+    Ok(())
+}
 
 /// Converts the `failure` that aborted a run into a liveness violation, if its cause is an endless loop in a server.
 /// Returns `Ok` if it recorded that violation.

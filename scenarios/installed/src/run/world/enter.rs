@@ -98,6 +98,7 @@ impl EnterSession {
             }
 
             self.state = SessionState::Waiting { until_ns: now_ns };
+            world.cluster().forbid_restart();
             let line = self.read_line(world);
             if let Err(error) = self.execute_line(world, line.trim()) {
                 self.report_error(&error.to_string());

@@ -78,14 +78,15 @@ fn format_native_stacks(ProcessStacks { name, threads, .. }: &ProcessStacks) -> 
 
     let mut lines = Vec::new();
     for ((call, frames), count) in groups {
-        let subject = if count == 1 {
-            format!("a thread of `{name}` waits")
-        } else {
-            format!("{count} threads of `{name}` wait")
+        let activity = match (count, call.is_empty()) {
+            (1, true) => format!("a thread of `{name}` is running"),
+            (_, true) => format!("{count} threads of `{name}` are running"),
+            (1, false) => format!("a thread of `{name}` waits in `{call}`"),
+            (_, false) => format!("{count} threads of `{name}` wait in `{call}`"),
         };
         // A frame without a symbol is shown as a file and an offset.
         let has_symbols = frames.iter().any(|frame| !frame.contains("+0x"));
-        lines.push(format!("{subject} in `{call}`{}", if has_symbols { ":" } else { "" }));
+        lines.push(format!("{activity}{}", if has_symbols { ":" } else { "" }));
         if has_symbols {
             lines.extend(frames.iter().take(FRAMES_MAX).map(|frame| format!("  {frame}")));
         }

@@ -8,12 +8,12 @@
 //! decrements a counter. If a thread is in the same state after many unlocks without a system call, it is waiting for
 //! another thread. `delays` uses the same counter to switch threads at unlocks.
 
+use super::spins::{self, Snapshot};
 use crate::{
     delays,
     kernel::processor::{UNLOCK, UNLOCK_MARK},
     patches,
     prelude::*,
-    spins::{self, Snapshot},
 };
 
 /// The number of mutex unlocks between two checks for a busy-wait loop. Most loops whose progress shows only in memory,
@@ -80,6 +80,9 @@ pub fn handle_fault(task: &mut Task) -> bool {
     let site = unsafe { Ptr::<u8>::from_address(task.context().registers.rip) };
     let Ok(code) = site.cast::<[u8; UNLOCK.len()]>().load() else { return false };
     if code == UNLOCK_MARK {
+        if !super::apply(task) && !task.delays.switches {
+            return patches::overwrite(site, &UNLOCK).is_some();
+        }
         task.local.unlocks.check_after(UNLOCKS_PER_CHECK);
         trap_early_for_switches(task);
         // If there is no space for a stub, restore the original instruction, and leave unlocks uncounted.
@@ -135,9 +138,10 @@ fn install_counter(task: &mut Task, site: Ptr<u8>) -> Option<()> {
 fn check_for_loop(task: &mut Task) {
     let snapshot = Snapshot::capture(task);
     let calls = task.kernel.schedule.calls;
+    let may_yield = super::apply(task);
     let counter = &mut task.local.unlocks;
     match counter.baseline.as_ref().filter(|baseline| baseline.calls == calls) {
-        Some(baseline) if baseline.snapshot == snapshot => {
+        Some(baseline) if baseline.snapshot == snapshot && may_yield => {
             counter.baseline = None;
             counter.check_after(UNLOCKS_PER_CHECK);
             spins::yield_soon(task);

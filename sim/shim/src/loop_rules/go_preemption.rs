@@ -8,12 +8,12 @@
 //! replaces it with a jump to a stub that decrements a counter. Time advances only after a whole period of entries
 //! without a system call, so programs that make calls are unaffected.
 
+use super::spins;
 use crate::{
     calls::time,
     kernel::processor::{GO_COMPARE, GO_COMPARE_MARK, GO_LOAD, GO_LOAD_MARK},
     patches,
     prelude::*,
-    spins,
 };
 
 /// The number of Go function entries after which the shim checks whether any system call was made in the meantime.

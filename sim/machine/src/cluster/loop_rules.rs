@@ -1,12 +1,13 @@
 //! Finds out whether a thread that computed for too long is in an endless loop, or is just waiting for another thread.
+//! Only kernel versions 1 to 3 need this, because later ones have the jump counter.
 //!
 //! In this experiment, the thread yields each time that the harness interrupts it, so all other threads and timers get
 //! to run. If it still makes no system call, nothing is going to end its loop. The run has already failed at this
 //! point, so it doesn't matter that the interrupts depend on real time.
 
-use super::{Cluster, limits::process_name_and_cpu_times};
+use super::Cluster;
 use crate::{
-    ErrorContext as _, MachineError, crash,
+    ErrorContext as _, MachineError,
     kernel::schedule::{HARNESS, State},
     progress::EndlessLoop,
 };
@@ -19,21 +20,15 @@ impl Cluster {
     /// Checks whether the running thread, which computed for too long, is in an endless loop, and stores the result for
     /// [`Cluster::endless_loop`]. Returns the function and the file in which the thread was last interrupted, if known.
     pub(super) fn diagnose_loop(&mut self) -> Option<String> {
-        let kernel = self.memory.kernel();
-        let thread = kernel.schedule.holder;
-        let process = kernel.schedule.process();
-        let pid = kernel.schedule.processes[process as usize].pid;
-        // The shim stores the instruction pointer there at each interrupt.
-        let location = crash::describe_address(pid, kernel.end_details[0]);
-        let program = self.owning_program(process);
-        let name = process_name_and_cpu_times(pid).map(|(name, _)| name).unwrap_or_default();
+        let thread = self.memory.kernel().schedule.holder;
+        let described = self.describe_loop();
+        let location = described.location.clone();
 
         // Taking the value keeps a second loop during the experiment from starting a nested one.
         let patience_ns = std::mem::take(&mut self.limits.loop_patience_ns);
         let is_endless =
             patience_ns > 0 && thread != HARNESS && self.keeps_looping(thread, patience_ns).unwrap_or(false);
-        self.progress.endless_loop =
-            Some(EndlessLoop { program, process: name, location: location.clone(), is_endless });
+        self.progress.endless_loop = Some(EndlessLoop { is_endless, ..described });
         location
     }
 

@@ -14,20 +14,14 @@
 //! the loop, so the seed chooses the instruction at which it yields. The number of completed iterations still depends
 //! on real time, but that matters only if each iteration changes more than the registers. Loops that use a mutex often
 //! do, so `unlocks` handles those.
-//!
-//! [`after_call`] covers loops that do make system calls, but only ones that fail or query state.
 
 use crate::{
-    busy, calls,
     frames::RED_ZONE,
     kernel::{schedule::State, trace::mix},
     prelude::*,
     stalls,
     task::ProcessState,
 };
-
-/// The bit in `eflags` that turns on single-stepping: while it is set, the CPU traps after every instruction.
-pub const TRAP_FLAG: usize = 1 << X86_EFLAGS_TF_BIT;
 
 /// The maximum number of instructions after which a busy-wait loop must repeat its state to be detected.
 ///
@@ -325,36 +319,4 @@ pub fn abandon_detection(task: &mut Task) {
 pub fn stop_stepping(task: &mut Task) {
     task.local.spin_detector = SpinDetector::IDLE;
     task.context().registers.eflags &= !TRAP_FLAG;
-}
-
-/// Counts the running thread's consecutive *idle* system calls, which fail or only query state, and makes a thread that
-/// keeps polling this way block for a while.
-///
-/// A call takes little simulated time, so one simulated second of polling would need a million of them. After every few
-/// hundred idle calls, the thread therefore waits for something to change, with a timeout that grows each time.
-pub fn after_call(task: &mut Task, result: Result) {
-    /// The number of consecutive idle system calls after which a polling thread is made to wait.
-    const IDLE_CALLS_PER_WAIT: u32 = 500;
-    /// The timeout of a polling thread's first forced wait. Each further one is twice as long.
-    const FIRST_WAIT_NS: u64 = 100_000;
-    /// The maximum number of times that the timeout doubles, which caps it at about a tenth of a second.
-    const DOUBLINGS_MAX: u32 = 10;
-
-    let is_idle = result.is_err() || calls::QUERIES.contains(task.number());
-    let idle_calls = if is_idle { task.thread().idle_calls + 1 } else { 0 };
-    task.thread().idle_calls = idle_calls;
-    let schedule = task.schedule();
-    schedule.idle_spins[schedule.holder as usize] = 0;
-
-    if idle_calls != 0 && idle_calls.is_multiple_of(IDLE_CALLS_PER_WAIT) {
-        let doublings = (idle_calls / IDLE_CALLS_PER_WAIT - 1).min(DOUBLINGS_MAX);
-        let until_ns = task.now_ns() + (FIRST_WAIT_NS << doublings);
-        // Ignore `EINTR`: the signal would have been delivered at the end of this call anyway.
-        let _ = waits::for_change(task, until_ns, OnSignal::Restart);
-        // Waiting cleared the count, but the next timeout depends on it.
-        task.thread().idle_calls = idle_calls;
-        busy::reset(task);
-    } else {
-        busy::after_call(task, idle_calls > 0);
-    }
 }

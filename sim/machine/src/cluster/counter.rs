@@ -1,0 +1,125 @@
+//! Turns on the shim's jump counter, and handles the runs that a loop ends.
+//!
+//! Most processes do not count, because that would slow them down. Real time never ends a loop of theirs, which would
+//! make the run unrepeatable. The isolated process exits instead, and its parent starts the run again with the counter
+//! in all processes.
+
+use std::{fs, io, time::Duration};
+
+use super::{Cluster, HostId, limits::last_seen_suffix};
+use crate::{
+    MachineError, control, isolate,
+    kernel::{
+        counter::{Counter, CounterEnd, ENDLESS_TICKS, TICK_NS},
+        outside::REAL_PROC,
+        schedule::HARNESS,
+    },
+    progress::EndlessLoop,
+};
+
+/// A run starts again with the counter if a thread that does not count uses this much CPU time without a system call.
+/// A loop that is provably idle has the same effect much sooner.
+const UNCOUNTED_CPU_TIME: Duration = Duration::from_secs(3);
+
+/// The host that replays a plan may be this many times slower than the one that saved it.
+const SLOWER_HOST_FACTOR: u32 = 10;
+
+#[doc(hidden)]
+impl Cluster {
+    /// Makes each process on a machine count its jumps once it has something to poll, such as a second thread. Call it
+    /// before the first program starts. Kernel versions without the counter ignore this.
+    pub fn count_jumps_on(&mut self, host: HostId) {
+        if self.has_jump_counter() {
+            self.counter().hosts |= 1 << host;
+        }
+    }
+
+    /// Makes all processes count their jumps. Call it before the first program starts. Kernel versions without the
+    /// counter ignore this.
+    pub fn count_all_jumps(&mut self) {
+        self.counter().counts_all = self.has_jump_counter();
+    }
+
+    /// Whether all processes count their jumps, either on request or because the run had to start again.
+    pub fn counts_all_jumps(&mut self) -> bool {
+        self.counter().counts_all
+    }
+
+    /// Whether the run's kernel version has the jump counter.
+    pub fn has_jump_counter(&mut self) -> bool {
+        self.counter().replaces_loop_rules
+    }
+
+    /// Declares that the same run has finished before without starting again. Its long computations then get more time,
+    /// so that a slower host does not take them for polling loops.
+    pub fn expect_no_restart(&mut self) {
+        if self.has_jump_counter() {
+            self.memory.stuck_cpu_time = UNCOUNTED_CPU_TIME * SLOWER_HOST_FACTOR;
+        }
+    }
+
+    /// From now on, a loop that needs the counter is an error, because the run has had effects that cannot be repeated.
+    pub fn forbid_restart(&mut self) {
+        self.expect_no_restart();
+        self.may_restart = false;
+    }
+
+    /// Returns the longest simulated time for which a thread has been in what may turn out to be an endless loop.
+    pub fn longest_computation_ns(&mut self) -> u64 {
+        self.memory.kernel().schedule.longest_computation_ns()
+    }
+
+    /// Lets the jump counter take the place of the rules that end loops by real time.
+    pub(super) fn replace_loop_rules(&mut self) {
+        self.counter().replaces_loop_rules = true;
+        self.counter().counts_all = control::is_restart_with_counter();
+        self.memory.stuck_cpu_time = UNCOUNTED_CPU_TIME;
+    }
+
+    /// Handles a thread that has not entered the shim for a long real time. `tid` is its ID, if known. Returns `Ok` if
+    /// the harness should keep waiting, because only the host is slow.
+    pub(super) fn on_stuck_thread(&mut self, tid: Option<u32>, is_computing: bool) -> Result<(), MachineError> {
+        if !self.has_jump_counter() || (!is_computing && is_asleep(tid)) {
+            return Err(self.stuck_thread_error(tid));
+        }
+        if is_computing && !self.counts_all_jumps() { Err(self.restart_with_counter()) } else { Ok(()) }
+    }
+
+    /// Returns the error for a run that the shim ended because of a loop, or `None` if it had another reason.
+    pub(super) fn loop_error(&mut self) -> Option<MachineError> {
+        if self.counter().end? == CounterEnd::NeedsCounter {
+            return Some(self.restart_with_counter());
+        }
+        let action = format!("{} makes no system call", self.describe_running_process());
+        let endless = EndlessLoop { is_endless: true, ..self.describe_loop() };
+        let problem = format!(
+            "it has computed for {} simulated seconds{}; let it sleep or yield now and then if this loop is meant to end",
+            Duration::from_nanos(ENDLESS_TICKS * TICK_NS).as_secs(),
+            last_seen_suffix(endless.location.clone())
+        );
+        self.progress.endless_loop = Some(endless);
+        self.memory.kernel().schedule.holder = HARNESS;
+        Some(MachineError { action, source: io::Error::other(problem) })
+    }
+
+    /// Ends this isolated process, so that the run starts again with the counter in all processes. Returns only if that
+    /// is forbidden.
+    pub(super) fn restart_with_counter(&mut self) -> MachineError {
+        if self.may_restart {
+            control::request_restart_with_counter();
+        }
+        isolate::stop_all_others();
+        let action = format!("{} is in a busy loop", self.describe_running_process());
+        MachineError { action, source: io::Error::other("add `count-jumps = true` to the knobs of the plan") }
+    }
+
+    fn counter(&mut self) -> &mut Counter {
+        &mut self.memory.kernel().schedule.counter
+    }
+}
+
+/// Whether a thread is neither waiting for one of the host's CPUs nor for its disks.
+fn is_asleep(tid: Option<u32>) -> bool {
+    let stat = fs::read_to_string(format!("{REAL_PROC}/{}/stat", tid.unwrap_or(0))).unwrap_or_default();
+    !stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'D']))
+}

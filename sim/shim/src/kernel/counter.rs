@@ -1,0 +1,88 @@
+//! The jump counter's part of the model: which processes count, and how their computation shares a machine's CPU.
+//!
+//! Counting makes a program slower, so a process counts only if it is likely to poll. If another process turns out to
+//! need it, the harness starts the run again with [`Counter::counts_all`].
+
+use super::{
+    net::HOSTS,
+    schedule::{Schedule, THREADS},
+};
+
+/// The simulated time for one *tick*, which is a jump that the counter counts. Typical code runs about this fast.
+pub const TICK_NS: u64 = 2;
+
+/// A thread is in an endless loop after this many ticks without a system call, a clock read or an idle wait.
+pub const ENDLESS_TICKS: u64 = 1 << 33;
+
+/// Takes the place of a system call's number for a thread that is waiting between two instructions.
+pub const NO_CALL: usize = usize::MAX;
+
+/// The settings and the shared state of the jump counter.
+#[repr(C)]
+#[non_exhaustive]
+pub struct Counter {
+    /// Whether only the counter may end a loop. Otherwise the rules of kernel versions 1 to 3 apply, which depend on
+    /// real time.
+    pub replaces_loop_rules: bool,
+    /// A bit mask of the machines on which a process counts once it has something to poll, such as a second thread.
+    pub hosts: u64,
+    /// Whether all processes count, from their first system call on.
+    pub counts_all: bool,
+    /// Set if a loop ended the run. The first of the kernel's `end_details` is then an address in that loop.
+    pub end: Option<CounterEnd>,
+    /// For each machine, the simulated time at which the time slices that have been computed so far are over.
+    cpu_free_at_ns: [u64; HOSTS],
+    /// For each thread slot, the ticks that count towards [`ENDLESS_TICKS`].
+    pub(super) silent_ticks: [u64; THREADS],
+}
+
+/// The reason why a loop ended a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+#[non_exhaustive]
+pub enum CounterEnd {
+    /// A process that does not count is waiting in a loop, which it can never leave.
+    NeedsCounter,
+    /// A thread has reached [`ENDLESS_TICKS`].
+    EndlessLoop,
+}
+
+impl Counter {
+    /// The state in which no process counts.
+    pub(super) const OFF: Self = Self {
+        replaces_loop_rules: false,
+        hosts: 0,
+        counts_all: false,
+        end: None,
+        cpu_free_at_ns: [0; HOSTS],
+        silent_ticks: [0; THREADS],
+    };
+}
+
+#[doc(hidden)]
+impl Schedule {
+    /// Returns the longest simulated time for which any live thread has been in what may be an endless loop.
+    pub fn longest_computation_ns(&self) -> u64 {
+        let live_slots = (0..self.threads_used as usize).filter(|slot| self.threads[*slot].is_alive());
+        live_slots.map(|slot| self.counter.silent_ticks[slot] * TICK_NS).max().unwrap_or(0)
+    }
+
+    /// Returns the running thread's ticks that count towards [`ENDLESS_TICKS`].
+    pub(crate) fn silent_ticks(&mut self) -> &mut u64 {
+        &mut self.counter.silent_ticks[self.holder as usize]
+    }
+
+    /// Whether another thread's time slice occupies the CPU of the running thread's machine.
+    pub(crate) fn is_cpu_taken(&self) -> bool {
+        self.counter.cpu_free_at_ns[self.host() as usize] > self.now_ns
+    }
+
+    /// Queues `ns` of the running thread's computation on its machine's CPU, and returns the time at which it is done.
+    /// Threads share one CPU, so the real cost of a simulated second does not grow with their number.
+    pub(crate) fn take_cpu(&mut self, ns: u64) -> u64 {
+        self.charge_cpu(ns);
+        let free_at_ns = &mut self.counter.cpu_free_at_ns[self.host() as usize];
+        *free_at_ns = self.now_ns.max(*free_at_ns) + ns;
+        *free_at_ns
+    }
+}
