@@ -143,6 +143,10 @@ structures! {
     struct Sembuf { sem_num, sem_op, sem_flg: u16; }
     /// `struct robust_list_head`: the start of the list of robust mutexes that a thread holds.
     struct RobustListHead { list: Ptr<RobustListHead>; futex_offset, list_op_pending: usize; }
+    /// `struct __user_cap_header_struct`: the format of a `capget` or `capset` call, and the thread that it is about.
+    struct CapHeader { version: u32; pid: i32; }
+    /// `struct __user_cap_data_struct`: 32 bits of each of a thread's capability sets.
+    struct CapData { effective, permitted, inheritable: u32; }
     /// `struct clone_args`: the parameters of `clone3`.
     struct CloneArgs {
         flags, pidfd: u64; child_tid, parent_tid: Ptr<u32>; exit_signal: u64; stack, stack_size, tls: usize;

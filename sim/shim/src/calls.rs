@@ -62,6 +62,7 @@ macro_rules! calls {
 
 pub mod aio;
 mod attributes;
+mod capabilities;
 mod children;
 mod descriptors;
 mod directories;

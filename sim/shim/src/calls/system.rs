@@ -2,7 +2,7 @@
 //!
 //! The real results would differ between runs or between hosts, so they are replaced with fixed or simulated values.
 
-use super::{report_missing, time};
+use super::{capabilities, report_missing, time};
 use crate::prelude::*;
 
 /// Forwards `uname`, and replaces the host's kernel release and version with fixed ones.
@@ -115,6 +115,7 @@ pub fn prctl(task: &mut Task, option: u32, value: u64) -> Result {
         // These options are simulated.
         PR_SET_PDEATHSIG if value <= _NSIG.into() => task.process().orphan_signal = value as u32,
         PR_SET_KEEPCAPS => task.identity().keeps_rights = value != 0 && task.identity().may_change(),
+        PR_CAPBSET_READ if capabilities::is_reserved(task, value) => {}
 
         // These go to the real kernel.
         PR_SET_NAME | PR_GET_NAME | PR_GET_DUMPABLE | PR_SET_DUMPABLE | PR_CAPBSET_READ | PR_GET_SECUREBITS => {

@@ -121,8 +121,8 @@ calls! {
         __NR_readlinkat => permissions::readlinkat, Full;
         __NR_statfs => statfs::statfs, Partly("the sizes are fixed");
         __NR_umask => forward, Full;
-        __NR_capget => forward, Partly("capabilities have no effect");
-        __NR_capset => forward, Partly("capabilities have no effect");
+        __NR_capget => capabilities::capget, Partly("no `CAP_CHECKPOINT_RESTORE`; all users have the others");
+        __NR_capset => capabilities::capset, Partly("most permission checks look only at the user");
 
         // Signals.
         __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, signal 63 and single steps"), Fast;

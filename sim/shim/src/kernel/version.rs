@@ -56,6 +56,8 @@ fixes! {
     FilesBeforeDate => 3;
     /// A count of jumps ends the time slice of a thread that computes, so real time never affects a run.
     JumpCounter => 4;
+    /// A thread can start threads and processes after it dropped its capabilities.
+    ReservedCapability => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
