@@ -119,7 +119,8 @@ impl EventPattern {
 
     /// Whether `pattern` matches file paths, as opposed to log lines or the destination of a connection, for example.
     pub fn has_path(&self) -> bool {
-        self.is_file_operation() || self.is_call() && !self.is_call_among(&[Failable::Allocate, Failable::Connect])
+        self.is_file_operation()
+            || self.is_call() && !self.is_call_among(&[Failable::Allocate, Failable::Connect, Failable::Accept])
     }
 
     /// Returns the pattern for the same operation on any file in the same directory.

@@ -7,7 +7,7 @@
 use super::{CallAttempt, Cluster, Death, Delay, Event, Happened, HostId, Message};
 use crate::{
     disk::Timed,
-    kernel::record::DIED,
+    kernel::{failable::FAILED_SYNC_NOTE_PREFIX, fault::Effect, record::DIED},
     record::{self, Operation},
 };
 
@@ -69,13 +69,18 @@ impl Cluster {
             self.watch_reports.messages.push(message);
             return;
         }
+        if let Some(inode) = note.strip_prefix(FAILED_SYNC_NOTE_PREFIX).and_then(|number| number.parse().ok()) {
+            // This leaves `disk_error_ns` alone, because a disk fault excuses more crashes than a failed call does.
+            self.store_disk_operation(host, at_ns, Operation::Fault { inode, effect: Effect::SyncFails });
+            return;
+        }
         if self.handle_fork_note(process, note, at_ns) {
             return;
         }
 
         let Some(program) = self.owning_program(process) else { return };
         if CallAttempt::matches_note(note) {
-            if let Some(attempt) = CallAttempt::from_note(note, program) {
+            if let Some(attempt) = CallAttempt::from_note(note, program, &self.hosts[host as usize].file_names) {
                 self.watch_reports.call_attempts.push(attempt);
             }
         } else if let Some(DeathNote { signal, path, function }) = DeathNote::parse(note) {

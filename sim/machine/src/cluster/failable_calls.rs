@@ -3,8 +3,8 @@
 //! The shim reports such a call before it does any work for it. If the caller awaits that kind of call, the run stops
 //! there, so that the caller can inject an error or another fault.
 
-use super::{Cluster, HostId, ProgramId};
-use crate::kernel::failable::{CALL_NOTE_PREFIX, Failable};
+use super::{Cluster, HostId, ProgramId, file_names::FileNames};
+use crate::kernel::failable::{CALL_NOTE_PREFIX, Failable, INODE_SUBJECT_PREFIX};
 
 /// A system call that a program is about to make, and that the harness can make fail.
 #[derive(Clone, Debug)]
@@ -25,12 +25,14 @@ impl CallAttempt {
         note.starts_with(CALL_NOTE_PREFIX)
     }
 
-    /// Parses the note with which the shim announces a call that can fail. After its prefix, one digit gives the kind
-    /// of call, and the rest is the subject. Returns `None` for any other note.
-    pub(super) fn from_note(note: &str, program: ProgramId) -> Option<Self> {
-        let (digit, subject) = note.strip_prefix(CALL_NOTE_PREFIX)?.split_at_checked(1)?;
-        let kind = *Failable::ALL.get(digit.parse::<usize>().ok()?)?;
-        Some(Self { program, kind, subject: subject.to_owned() })
+    /// Parses the note with which the shim announces a call that can fail. After its prefix, one character gives the
+    /// kind of call, and the rest is the subject. Returns `None` for any other note.
+    pub(super) fn from_note(note: &str, program: ProgramId, file_names: &FileNames) -> Option<Self> {
+        let (code, subject) = note.strip_prefix(CALL_NOTE_PREFIX)?.split_at_checked(1)?;
+        let kind = *Failable::ALL.get(usize::from(code.as_bytes()[0].checked_sub(b'0')?))?;
+        let inode = subject.strip_prefix(INODE_SUBJECT_PREFIX).and_then(|number| number.parse().ok());
+        let subject = inode.map_or_else(|| subject.to_owned(), |inode| file_names.inode_path(inode));
+        Some(Self { program, kind, subject })
     }
 }
 

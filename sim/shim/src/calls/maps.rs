@@ -328,6 +328,18 @@ fn note_changes_in_memory_range(task: &mut Task, range: Bytes) {
     }
 }
 
+/// Returns the first file on the simulated disk that `msync` would sync for a range of memory.
+pub fn first_synced_inode(task: &Task, range: Bytes) -> Option<u64> {
+    let is_valid = range.length > 0 && range.at.address().is_multiple_of(PAGE_SIZE);
+    lowest_mapping(task, range).filter(|_| is_valid).map(|mapping| mapping.inode)
+}
+
+/// Returns the shared mapping of the simulated disk that has the lowest address among those that overlap `range`.
+fn lowest_mapping(task: &Task, range: Bytes) -> Option<Mapping> {
+    let overlapping = task.local.mappings.iter().filter(|mapping| mapping.overlaps(range));
+    overlapping.min_by_key(|mapping| mapping.start.address()).copied()
+}
+
 /// Records an `MS_SYNC` as a sync of the corresponding range of the file. Only the first mapping of the simulated disk
 /// that overlaps `range` is synced. No real call is made.
 pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {

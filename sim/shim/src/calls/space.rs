@@ -21,7 +21,7 @@ use crate::{
 pub const DISK_BYTES: u64 = 100 << 30;
 
 /// The block size of the simulated disk's file system, which is its unit of allocation.
-const BLOCK_BYTES: u64 = PAGE_SIZE as u64;
+pub const BLOCK_BYTES: u64 = PAGE_SIZE as u64;
 
 /// The unit of `st_blocks`.
 const SECTOR_BYTES: u64 = 512;
@@ -108,22 +108,50 @@ pub fn truncate_blocks(task: &mut Task, inode: u64, length: u64) {
 ///
 /// An `offset` of `None` means the descriptor's own offset. `flags` are those of `pwritev2`.
 pub fn admit_write(task: &mut Task, fd: Fd, stat: &Stat, offset: Option<usize>, length: usize, flags: u32) -> Result {
+    let mut length = length;
+    if let Some(full) = task.kernel.pace.failable_calls.full_file
+        && full.inode == stat.st_ino
+        && task.now_ns() <= full.until_ns
+        && length > 0
+    {
+        length = length.min(full.end.saturating_sub(write_offset(fd, stat, offset, flags)?) as usize);
+        if length == 0 {
+            task.kernel.pace.failable_calls.full_file = None;
+            return Err(ENOSPC);
+        }
+    }
     if !is_full(task) {
         let fits_on_full_disk = false;
         apply_write_faults(task, stat.st_ino, fits_on_full_disk)?;
         return Ok(length);
     }
 
-    let appends = real::status_flags(fd)? & O_APPEND != 0 || flags & RWF_APPEND != 0;
-    let start = match offset {
-        _ if appends => stat.st_size,
-        Some(offset) => offset as u64,
-        None => real::file_offset(fd)? as u64,
-    };
+    let start = write_offset(fd, stat, offset, flags)?;
     let fitting = first_unallocated(task, fd, stat.st_ino, start..start.saturating_add(length as u64))? - start;
     let fits_on_full_disk = fitting > 0 || length == 0;
     apply_write_faults(task, stat.st_ino, fits_on_full_disk)?;
     Ok(fitting as usize)
+}
+
+/// Returns the file offset at which a write starts. The arguments are those of [`admit_write`].
+pub fn write_offset(fd: Fd, stat: &Stat, offset: Option<usize>, flags: u32) -> Result<u64> {
+    let appends = real::status_flags(fd)? & O_APPEND != 0 || flags & RWF_APPEND != 0;
+    Ok(match offset {
+        _ if appends => stat.st_size,
+        Some(offset) => offset as u64,
+        None => real::file_offset(fd)? as u64,
+    })
+}
+
+/// Returns the offset of the first block that a file needs for `range`, and does not have yet. A file outside the
+/// simulated disk is assumed to have all of its blocks at its start.
+pub fn first_new_block(task: &Task, fd: Fd, stat: &Stat, range: Range<u64>) -> Option<u64> {
+    let offset = if record::is_on_disk(task, stat) {
+        first_unallocated(task, fd, stat.st_ino, range.clone()).ok()?
+    } else {
+        range.start.max(stat.st_blocks * SECTOR_BYTES)
+    };
+    (offset < range.end).then(|| round_down_to_block(offset))
 }
 
 /// Fails with `ENOSPC` if a disk-full fault is active, for a call that needs a block for something new in the directory

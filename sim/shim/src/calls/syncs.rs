@@ -63,10 +63,7 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     record::wait_for_sync(task, scope == SyncScope::Disk || task.files.is_dirty(inode));
 
     if let Err(error) = record::apply_disk_faults(task, inode, Affected::Sync) {
-        task.kernel.has_write_errors = true;
-        let file = record::file_metadata(task, inode);
-        file.errors = file.errors % ERROR_COUNTER_MAX + 1;
-        mark_errors_seen(task, fd, inode);
+        count_failed_sync(task, inode, fd);
         return Err(error);
     }
     if task.kernel.has_write_errors && last_seen_error(fd) != Ok(record::file_metadata(task, inode).errors as usize) {
@@ -83,6 +80,15 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     };
     record::push(task, kind, fields, &[]);
     Ok(())
+}
+
+/// Notes that a sync of a file failed, so that each of its open descriptors reports the error once. `reporter` is the
+/// descriptor whose call is reporting it now.
+pub fn count_failed_sync(task: &mut Task, inode: u64, reporter: Fd) {
+    task.kernel.has_write_errors = true;
+    let file = record::file_metadata(task, inode);
+    file.errors = file.errors % ERROR_COUNTER_MAX + 1;
+    mark_errors_seen(task, reporter, inode);
 }
 
 /// Returns the value of the file's counter of failed syncs that `fd` last saw. If the counter has moved on since, the

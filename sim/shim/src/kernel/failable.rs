@@ -4,8 +4,14 @@
 //! thread, or kill its program. `calls::failures` is the shim's side of this.
 
 /// The prefix of the text with which the shim tells the harness about a call that a plan step could make fail. The
-/// call's [`Failable`] kind follows as one digit, and then its subject: a path, a size or a port.
+/// call's [`Failable`] kind follows as one character, counted from `0`, and then its subject: a path, a size or a port.
 pub const CALL_NOTE_PREFIX: &str = "\0call ";
+
+/// The prefix of a call's subject that is the inode of a file on the simulated disk, instead of its path.
+pub const INODE_SUBJECT_PREFIX: &str = "//inode ";
+
+/// The prefix of the text with which the shim reports that it made a sync fail. The file's inode follows.
+pub const FAILED_SYNC_NOTE_PREFIX: &str = "\0failed sync ";
 
 /// A kind of system call that can fail even on a healthy machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +21,7 @@ pub enum Failable {
     Write,
     /// Syncs a file or a directory.
     Sync,
-    /// Opens or creates a file.
+    /// Opens or creates a file, or creates a directory.
     Open,
     /// Renames a file.
     Rename,
@@ -29,13 +35,17 @@ pub enum Failable {
     Connect,
     /// Resolves a host name.
     Lookup,
+    /// Removes a file.
+    Remove,
+    /// Accepts a connection.
+    Accept,
 }
 
 impl Failable {
     /// All kinds, indexed by their discriminants.
-    pub const ALL: [Self; 9] = {
+    pub const ALL: [Self; 11] = {
         use Failable::*;
-        [Write, Sync, Open, Rename, Read, Map, Allocate, Connect, Lookup]
+        [Write, Sync, Open, Rename, Read, Map, Allocate, Connect, Lookup, Remove, Accept]
     };
 
     /// Returns the name that plans use for this kind.
@@ -50,6 +60,8 @@ impl Failable {
             Self::Allocate => "allocate",
             Self::Connect => "connect",
             Self::Lookup => "lookup",
+            Self::Remove => "remove",
+            Self::Accept => "accept",
         }
     }
 
@@ -74,6 +86,18 @@ pub struct FailableCalls {
     pub(crate) failing_tid: u32,
     /// Set after an injected failure that a library may try to work around, so that its fallback calls fail too.
     pub(crate) fallback_window: Option<FallbackWindow>,
+    /// Set by an injected short write, so that writing the rest fails.
+    pub(crate) full_file: Option<FullFile>,
+}
+
+/// A file that cannot grow until one write has failed with `ENOSPC`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FullFile {
+    pub inode: u64,
+    /// The file offset at which writes stop.
+    pub end: u64,
+    /// The simulated time after which the file can grow again, even if no write has failed.
+    pub until_ns: u64,
 }
 
 /// The short period after an injected call failure in which the same thread's fallback calls also fail.
@@ -94,8 +118,14 @@ pub(crate) struct FallbackWindow {
 
 impl FailableCalls {
     /// The initial state, in which no call is watched.
-    pub(super) const NONE: Self =
-        Self { reported_kinds: 0, awaited_kinds: 0, waiting_tid: 0, failing_tid: 0, fallback_window: None };
+    pub(super) const NONE: Self = Self {
+        reported_kinds: 0,
+        awaited_kinds: 0,
+        waiting_tid: 0,
+        failing_tid: 0,
+        fallback_window: None,
+        full_file: None,
+    };
 
     /// Tells the thread that stopped before an awaited call to fail that call. Returns false if no thread is waiting.
     pub fn fail_waiting_call(&mut self) -> bool {

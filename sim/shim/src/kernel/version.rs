@@ -58,6 +58,8 @@ fixes! {
     JumpCounter => 4;
     /// A thread can start threads and processes after it dropped its capabilities.
     ReservedCapability => 4;
+    /// An injected failure has the effects that it has on Linux, and hits only calls that can fail that way.
+    RealisticFailures => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

@@ -4,13 +4,19 @@
 //! error. The server may report that error and give up, but it must not crash by accident while handling it.
 
 use harness::{event::Text, plan::Nanos};
-use machine::cluster::{CallAttempt, HostId};
+use machine::{
+    cluster::{CallAttempt, HostId},
+    kernel::version::Fix,
+};
 
 use super::programs::{Owner, Programs};
 use crate::{
     facts::Fact,
     run::core::{Core, NoEffect, Phase},
-    spec::calls::{self, CALLS_FACT},
+    spec::{
+        calls::{self, CALLS_FACT},
+        kernel,
+    },
 };
 
 /// For this long after a step made a system call fail, a log line with a matching error is attributed to that failure.
@@ -41,6 +47,19 @@ const INJECTED_ERROR_PHRASES: [&str; 23] = [
     "enomem",
     "cannot assign requested address",
     "eaddrnotavail",
+];
+
+/// Further phrases for injected errors, from musl, resolvers and the JVM. An excuse changes the rest of a run, so they
+/// count only with [`Fix::RealisticFailures`].
+const NEWER_ERROR_PHRASES: [&str; 8] = [
+    "address not available",
+    "temporary failure in name resolution",
+    "name or service not known",
+    "name does not resolve",
+    "eai_again",
+    "unknownhostexception",
+    "insufficient memory",
+    "short write",
 ];
 
 /// Lower-case phrases with which runtimes report a crash that the program did not choose, such as a null dereference.
@@ -147,7 +166,11 @@ pub fn reports_injected_error(core: &mut Core<'_>, node: usize, line: &str) -> b
         return false;
     }
     let line = line.to_lowercase();
-    INJECTED_ERROR_PHRASES.iter().any(|phrase| line.contains(phrase)) && !reports_unintended_crash(&line)
+    let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| line.contains(phrase));
+    let has_newer_phrases = kernel::version(&core.plan.knobs) >= Fix::RealisticFailures.version();
+    let names_error =
+        contains_any(&INJECTED_ERROR_PHRASES) || (has_newer_phrases && contains_any(&NEWER_ERROR_PHRASES));
+    names_error && !reports_unintended_crash(&line)
 }
 
 /// Whether log text reports a crash that the program did not choose, such as a segfault or a failed assertion. A failed
