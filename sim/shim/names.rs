@@ -86,6 +86,8 @@ names! {
         SS_DISABLE SS_ONSTACK;
 
     // Sockets.
+    net as u32: IP_PMTUDISC_DO IP_PMTUDISC_OMIT IP_PMTUDISC_PROBE SCM_CREDENTIALS SCM_RIGHTS;
+    ioctl as u32: SIOCATMARK;
     net as u16: AF_INET AF_INET6 AF_NETLINK AF_UNIX AF_UNSPEC;
     net as usize: IFNAMSIZ;
     net as u32:

@@ -129,6 +129,8 @@ pub struct Wire {
     detached_limit: usize,
     /// A reusable buffer for bytes that pass through the wire.
     scratch: Vec<u8>,
+    /// A reusable buffer for one outgoing datagram with its header.
+    datagram_buffer: Vec<u8>,
     /// The number of machines.
     pub hosts: u32,
     /// The machines that have no power. They receive nothing.
@@ -178,6 +180,7 @@ impl Wire {
             detached: Vec::new(),
             detached_limit: connections::DETACHED_BATCH,
             scratch: vec![0; FILL_BYTES + 1],
+            datagram_buffer: vec![0; datagrams::PACKET_BYTES_MAX],
             hosts: 0,
             down: BTreeSet::new(),
             log: None,

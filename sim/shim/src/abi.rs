@@ -60,11 +60,11 @@ pub const TCP_CLOSE_WAIT: u8 = 8;
 pub const TCP_LAST_ACK: u8 = 9;
 /// The TCP state of a listening socket.
 pub const TCP_LISTEN: u8 = 10;
-/// The UDP option that collects several writes into one datagram. The shim only stores its value.
+/// The UDP option that collects several writes into one datagram.
 pub const UDP_CORK: u32 = 1;
-/// The UDP option that splits a write into datagrams of a given size. The shim only stores its value.
+/// The UDP option that splits a write into datagrams of a given size.
 pub const UDP_SEGMENT: u32 = 103;
-/// The UDP option that merges received datagrams. The shim only stores its value.
+/// The UDP option that allows the kernel to merge received datagrams. The simulated one never does.
 pub const UDP_GRO: u32 = 104;
 
 /// The number of nanoseconds in a second.
@@ -180,6 +180,8 @@ structures! {
     }
     /// `struct mmsghdr`: one message of `sendmmsg` or `recvmmsg`, and the number of bytes transferred.
     struct Mmsghdr { msg_hdr: Msghdr; msg_len, __pad0: u32; }
+    /// `struct cmsghdr`: the header of a control message.
+    struct Cmsghdr { cmsg_len: usize; cmsg_level, cmsg_type: u32; }
     /// An `SCM_RIGHTS` control message (`struct cmsghdr`) that passes exactly one file descriptor.
     struct ScmRights { cmsg_len: usize; cmsg_level, cmsg_type, fd, __pad0: i32; }
     struct SockaddrIn { sin_family: u16; sin_port: [u8; 2]; sin_addr: [u8; 4]; __pad: [u8; 8]; }

@@ -194,6 +194,12 @@ pub fn getsockopt<T: Plain>(fd: Fd, option: u32) -> Result<T> {
     unsafe { call_with_output(|value| sys!(__NR_getsockopt, fd, SOL_SOCKET, option, value, lend(&raw mut length))) }
 }
 
+/// Sets an integer socket option at level `SOL_SOCKET`.
+pub fn setsockopt(fd: Fd, option: u32, value: i32) -> Result<()> {
+    // SAFETY: the call only reads the integer.
+    unsafe { sys!(__NR_setsockopt, fd, SOL_SOCKET, option, lend(&value), i32::BYTES) }.map(drop)
+}
+
 /// Sends a message on a real socket, with a header in the shim's own memory. Returns the number of bytes sent.
 pub fn sendmsg(fd: Fd, message: &Msghdr, flags: u32) -> Result {
     // SAFETY: the call only reads the structure, and the buffers that it points to.

@@ -7,6 +7,7 @@
 use std::{collections::VecDeque, io::Read as _};
 
 use super::sockets::{self, TrackedSocket};
+use crate::kernel::net::envelope::Envelope;
 
 /// A unit of TCP traffic that the wire carries to the other end of a connection. Unlike a real segment, a data packet
 /// has no size limit: it holds one or more whole writes, unless the wire splits it.
@@ -105,6 +106,8 @@ pub struct Endpoint {
     /// Whether the peer's machine dropped the connection, for example in a power loss. The next packet that reaches
     /// that machine causes a reset.
     pub is_orphan: bool,
+    /// The start of a UDP datagram that `UDP_CORK` or `MSG_MORE` holds back.
+    pub corked: Option<(Envelope, Vec<u8>)>,
 }
 
 impl Endpoint {
@@ -130,6 +133,7 @@ impl Endpoint {
             is_shut_down: false,
             is_closed: false,
             is_orphan: false,
+            corked: None,
         }
     }
 

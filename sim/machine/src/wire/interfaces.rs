@@ -13,7 +13,10 @@ use libc::{
 
 use super::Wire;
 use crate::{
-    kernel::net::address::{Address, LOOPBACK, LOOPBACK_V4, is_v4, own_ip},
+    kernel::net::{
+        address::{Address, LOOPBACK, LOOPBACK_V4, is_v4, own_ip},
+        envelope::Envelope,
+    },
     memory::Memory,
 };
 
@@ -93,7 +96,9 @@ impl Wire {
             message.extend(payload);
             message
         };
-        let mut reply = |data: &[u8]| self.write_datagram(slot, Address::default(), Address::default(), data, memory);
+        let mut reply = |data: &[u8]| {
+            self.write_datagram(slot, Address::default(), Address::default(), Envelope::DEFAULT, data, memory)
+        };
         match dump {
             Some(Dump { message_type, payloads }) => {
                 let messages: Vec<u8> =

@@ -10,6 +10,7 @@ use std::{
 };
 
 use events::MessageEnd;
+use rustix::net::{self, SendFlags};
 
 use super::{
     COALESCE_NS, Wire,
@@ -245,10 +246,12 @@ impl Wire {
             return Flow::Stop;
         };
 
+        let urgent_index = (memory.net().sockets[slot as usize].urgent_position as usize).checked_sub(1);
         let mut written = 0;
         let mut queues_reset = false;
         while written < data.len() {
-            match peer_endpoint.socket.real().write(&data[written..]) {
+            let until_urgent = urgent_index.and_then(|index| index.checked_sub(written));
+            match write_part(peer_endpoint.socket.real(), &data[written..], until_urgent) {
                 Ok(count) => written += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 // The peer shut down its receiving side but keeps the socket open, so the data is discarded.
@@ -277,6 +280,7 @@ impl Wire {
         receiver.is_full = !blocked.is_empty();
         let sender = &mut memory.net().sockets[slot as usize];
         sender.unsent = sender.unsent.saturating_sub(written as u32);
+        sender.urgent_position = sender.urgent_position.saturating_sub(written as u32);
         // Data that waited behind a lost packet, or for room in the buffer, arrives later than scheduled.
         let actual = Timing { arrival_ns: timing.arrival_ns.max(now_ns), ..timing };
         self.record_packet(sender, actual, MessageEnd::Delivered, written as u64, delivered);
@@ -290,5 +294,15 @@ impl Wire {
             endpoint.in_flight.push_front((overdue, Packet::Blocked(blocked.to_vec())));
         }
         Flow::Stop
+    }
+}
+
+/// Writes the start of `data` to a real socket, and returns its size. If an urgent byte follows after `until_urgent`
+/// others, it is written on its own, with `MSG_OOB`.
+fn write_part(mut socket: &UnixStream, data: &[u8], until_urgent: Option<usize>) -> io::Result<usize> {
+    match until_urgent {
+        Some(0) => Ok(net::send(socket, &data[..1], SendFlags::OOB | SendFlags::NOSIGNAL)?),
+        Some(count) => socket.write(&data[..count.min(data.len())]),
+        None => socket.write(data),
     }
 }

@@ -4,10 +4,7 @@
 //! sockets, epoll instances and timers, and wake the threads that may be waiting for the effect of the call.
 
 use super::{net, polls, report_missing, timers};
-use crate::{
-    kernel::net::{Protocol, address::HEAD},
-    prelude::*,
-};
+use crate::{kernel::net::Protocol, prelude::*};
 
 /// Closes the real descriptor, and removes it from the shim's tables. Wakes the threads that may be waiting for the
 /// close, such as a pipe's reader.
@@ -112,15 +109,16 @@ pub fn flock(task: &mut Task, fd: Fd, operation: u32) -> Result {
 pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Result {
     match request {
         FIONREAD if net::find(task, fd).is_some_and(|socket| socket.model(task).protocol != Protocol::Stream) => {
-            // On the real socket, two addresses precede each datagram. The program must not count them.
+            // On the real socket, a header precedes each datagram. The program must not count it.
             task.forward()?;
-            let payload_bytes = (argument.load()? - 2 * HEAD as i32).max(0);
+            let payload_bytes = (argument.load()? - net::datagrams::incoming_header_bytes(task) as i32).max(0);
             argument.store(payload_bytes).map(|()| 0)
         }
         TIOCOUTQ => match net::find(task, fd) {
             Some(socket) => argument.store(socket.model(task).unsent as i32).map(|()| 0),
             None => task.forward(),
         },
+        SIOCATMARK if task.has_fix(Fix::UrgentData) => task.forward(),
         FIONREAD | FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
         // This asks for a signal when the descriptor is ready. nginx requests that, but does not use it.
         FIOASYNC => Ok(0),

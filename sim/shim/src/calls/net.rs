@@ -10,9 +10,12 @@
 //! | `connect` | `connect`, `listen`, `accept` and `shutdown` |
 //! | `reconnect` | replaces the real socket after a refused connection |
 //! | `streams` | sends and receives on TCP sockets |
+//! | `urgent` | `MSG_OOB` on TCP sockets |
 //! | `datagrams` | sends and receives on UDP and Netlink sockets |
+//! | `send_options` | the options and control messages that apply to an outgoing datagram |
 //! | `control` | the control messages of a received datagram |
 //! | `options` | `setsockopt` and `getsockopt` |
+//! | `option_rules` | validates or refuses options, and applies their immediate effects |
 //! | `multicast` | the socket options for multicast |
 //! | `message_reports` | reports traffic between machines to a plan step that waits for it |
 //! | `proc_net` | the socket tables in `/proc/net` |
@@ -21,14 +24,17 @@
 pub mod addresses;
 pub mod connect;
 pub mod control;
-mod datagrams;
+pub mod datagrams;
 pub mod interfaces;
 mod message_reports;
 mod multicast;
+mod option_rules;
 pub mod options;
 pub mod proc_net;
 mod reconnect;
+mod send_options;
 mod streams;
+mod urgent;
 
 use self::message_reports::{Direction, report_message};
 use super::users::EFFECTIVE;
@@ -37,6 +43,7 @@ use crate::{
         net::{
             Kind, LOCAL_DELAY_NS, Protocol, REAL_BUFFER_BYTES, Socket, State,
             address::{ANY, ANY_V4, Address},
+            envelope::Envelope,
         },
         schedule::Key,
     },
@@ -218,9 +225,7 @@ fn open_real_socket(task: &mut Task, protocol: Protocol, flags: u32) -> Result<F
     let fd = real::to_fd(real::socket(AF_UNIX, socket_type | flags, 0)?);
 
     // The default buffer size depends on the host, so set a fixed one. Linux doubles the value.
-    let buffer_size = REAL_BUFFER_BYTES as u32 / 2;
-    // SAFETY: the call only reads the integer.
-    unsafe { sys!(__NR_setsockopt, fd, SOL_SOCKET, SO_SNDBUF, lend(&buffer_size), u32::BYTES) }?;
+    real::setsockopt(fd, SO_SNDBUF, REAL_BUFFER_BYTES as i32 / 2)?;
 
     let mut address = SockaddrUn { sun_family: AF_UNIX, ..Plain::ZERO };
     address.sun_path[..path.len()].copy_from_slice(path);
@@ -239,6 +244,8 @@ pub struct Received {
     pub sender: Option<Address>,
     /// The IP address to which a datagram was sent, or [`ANY`] for TCP.
     pub destination: u128,
+    /// The hop limit and the other properties of a datagram.
+    pub envelope: Envelope,
     /// The output flags for `msg_flags`, such as `MSG_TRUNC`.
     pub flags: u32,
 }
@@ -246,21 +253,28 @@ pub struct Received {
 impl Received {
     /// Describes `count` bytes that come with no addresses or flags, as on a TCP socket.
     fn without_addresses(count: usize) -> Self {
-        Self { count, sender: None, destination: ANY, flags: 0 }
+        Self { count, sender: None, destination: ANY, envelope: Envelope::DEFAULT, flags: 0 }
     }
 }
 
 /// Receives data on a network socket into the program's buffers. This is the common part of all receiving calls.
 pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result<Received> {
+    let is_stream = socket.model(task).protocol == Protocol::Stream;
+    if is_stream {
+        urgent::prepare_read(task, socket)?;
+    }
     match flags & !SUPPORTED_MSG_FLAGS {
         0 => {}
-        // There is never any urgent data, and the error queue is always empty.
+        MSG_OOB if task.has_fix(Fix::UrgentData) && is_stream => return urgent::receive(task, socket, buffers, flags),
+        // UDP ignores the flag.
+        MSG_OOB if task.has_fix(Fix::UrgentData) => {}
         MSG_OOB => return Err(EINVAL),
+        // The error queue is always empty.
         MSG_ERRQUEUE => return Err(EAGAIN),
         _ => return Err(EOPNOTSUPP),
     }
 
-    let received = if socket.model(task).protocol == Protocol::Stream {
+    let received = if is_stream {
         Received::without_addresses(streams::receive(task, socket, buffers, flags)?)
     } else {
         datagrams::receive(task, socket, buffers, flags)?
@@ -272,20 +286,24 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
     Ok(received)
 }
 
-/// Sends the program's buffers on a network socket. This is the common part of all sending calls. `destination` is the
-/// program's `sockaddr`, which may be null, and is ignored for TCP.
-pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, destination: Bytes) -> Result {
-    if flags & !SUPPORTED_MSG_FLAGS != 0 {
+/// Sends the program's buffers on a network socket. This is the common part of all sending calls. `message` supplies
+/// the destination and the control messages, which TCP ignores.
+pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, message: Msghdr) -> Result {
+    let is_urgent = flags & !SUPPORTED_MSG_FLAGS == MSG_OOB
+        && task.has_fix(Fix::UrgentData)
+        && socket.model(task).protocol == Protocol::Stream;
+    if flags & !SUPPORTED_MSG_FLAGS != 0 && !is_urgent {
         return Err(EOPNOTSUPP);
     }
     match socket.model(task).protocol {
         Protocol::Stream => {
-            let sent = streams::send(task, socket, buffers, flags)?;
+            let send = if is_urgent { urgent::send } else { streams::send };
+            let sent = send(task, socket, buffers, flags)?;
             let peer = socket.model(task).peer;
             report_message(task, Direction::Sent, peer.ip);
             Ok(sent)
         }
-        Protocol::Datagram | Protocol::Interfaces => datagrams::send(task, socket, buffers, flags, destination),
+        Protocol::Datagram | Protocol::Interfaces => datagrams::send(task, socket, buffers, flags, message),
     }
 }
 

@@ -98,11 +98,10 @@ pub fn sendmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
     send_message(task, fd, Buffers::new(header.msg_iov, header.msg_iovlen)?, flags, header)
 }
 
-/// Sends `buffers` on any kind of socket. `header` supplies the destination address, and for a Unix socket also the
-/// control messages.
+/// Sends `buffers` on any kind of socket. `header` supplies the destination address and the control messages.
 fn send_message(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, header: Msghdr) -> Result {
     match net::find(task, fd) {
-        Some(socket) => net::send(task, socket, buffers, flags, sockaddr_bytes(header.msg_name, header.msg_namelen)),
+        Some(socket) => net::send(task, socket, buffers, flags, header),
         None => unix::send(task, fd, buffers, flags, header),
     }
 }
@@ -127,7 +126,7 @@ pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
 
     let header = message.load()?;
     let received = net::receive(task, socket, Buffers::new(header.msg_iov, header.msg_iovlen)?, flags)?;
-    let control = net::control::write_control_messages(task, socket, received.destination, header.msg_control)?;
+    let control = net::control::write_control_messages(task, socket, &received, header.msg_control)?;
 
     let msg_namelen = if header.msg_name.is_null() { 0 } else { header.msg_namelen };
     let msg_control = Bytes { length: control.length, ..header.msg_control };

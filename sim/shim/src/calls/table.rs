@@ -278,11 +278,11 @@ calls! {
         __NR_shutdown => sockets::shutdown, Full;
         __NR_getsockname => sockets::getsockname, Full;
         __NR_getpeername => sockets::getpeername, Full;
-        __NR_setsockopt => sockets::setsockopt, Partly("most options of TCP and UDP are only stored"), Fast;
+        __NR_setsockopt => sockets::setsockopt, Partly("rare options fail, and hints have no effect"), Fast;
         __NR_getsockopt => sockets::getsockopt, Full, Fast, Query;
-        __NR_sendto => sockets::sendto, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
-        __NR_sendmsg => sockets::sendmsg, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
-        __NR_sendmmsg => sockets::sendmmsg, Partly("no urgent bytes; `MSG_MORE` has no effect");
+        __NR_sendto => sockets::sendto, Partly("no `MSG_FASTOPEN` or `MSG_ZEROCOPY`"), Fast;
+        __NR_sendmsg => sockets::sendmsg, Partly("no `MSG_FASTOPEN` or `MSG_ZEROCOPY`"), Fast;
+        __NR_sendmmsg => sockets::sendmmsg, Partly("no `MSG_FASTOPEN` or `MSG_ZEROCOPY`");
         __NR_recvfrom => sockets::recvfrom, Full, Fast;
         __NR_recvmsg => sockets::recvmsg, Full, Fast;
         __NR_recvmmsg => sockets::recvmmsg, Full;

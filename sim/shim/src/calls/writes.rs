@@ -35,7 +35,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
     if let Some(socket) = net::find(task, fd)
         && offset.is_none()
     {
-        return net::send(task, socket, buffers, 0, Bytes::ZERO);
+        return net::send(task, socket, buffers, 0, Msghdr::ZERO);
     }
 
     let stat = real::fstat(fd)?;

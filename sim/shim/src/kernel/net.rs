@@ -11,22 +11,28 @@
 //! | `socket` | the state of one socket |
 //! | `address` | IP addresses, and the machines that they belong to |
 //! | `ports` | binding to ports, `TIME_WAIT`, and finding the socket that receives a connection or a datagram |
+//! | `envelope` | the properties of a datagram, such as its hop limit |
 //! | `groups` | multicast and broadcast |
 //! | `table` | a hash table that finds sockets by inode or by port |
 
 pub mod address;
+#[doc(hidden)]
+pub mod envelope;
 mod groups;
 mod ports;
 mod socket;
 mod table;
 
-pub(crate) use self::groups::Membership;
 pub use self::socket::{Protocol, Socket, State};
 use self::{
     address::Address,
     groups::Groups,
     ports::{TIME_WAIT_PORTS_MAX, TimeWaitPort},
     table::SocketIndex,
+};
+pub(crate) use self::{
+    groups::Membership,
+    socket::{Cork, Interface},
 };
 use super::{clock::Clock, schedule::Schedule, version::Fix};
 use crate::abi::{SO_RCVBUF, SO_SNDBUF, SOL_SOCKET};

@@ -60,6 +60,10 @@ fixes! {
     ReservedCapability => 4;
     /// An injected failure has the effects that it has on Linux, and hits only calls that can fail that way.
     RealisticFailures => 4;
+    /// A socket option or control message works as on Linux, or is refused, unless it is only a hint.
+    SocketOptions => 4;
+    /// TCP supports `MSG_OOB`.
+    UrgentData => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

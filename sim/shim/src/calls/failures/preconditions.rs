@@ -97,5 +97,5 @@ fn starts_connection(task: &mut Task, fd: Fd, sockaddr: Bytes) -> bool {
     let model = socket.model(task);
     let is_unconnected = model.state == State::Fresh || (model.state == State::Refused && model.knows_result);
     let peer = net::addresses::read_sockaddr(task, socket, sockaddr);
-    is_unconnected && peer.is_ok_and(|peer| net::connect::check_route(task, peer.ip).is_ok())
+    is_unconnected && peer.is_ok_and(|peer| net::connect::check_route(task, socket, peer.ip).is_ok())
 }

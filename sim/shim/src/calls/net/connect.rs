@@ -58,7 +58,7 @@ pub fn connect(task: &mut Task, socket: NetSocket, address: Bytes) -> Result<()>
         return Err(ENETUNREACH);
     }
     if is_stream || !is_multicast(peer.ip) {
-        check_route(task, peer.ip)?;
+        check_route(task, socket, peer.ip)?;
     }
 
     addresses::ensure_port(task, socket)?;
@@ -90,8 +90,11 @@ pub fn wildcard_to_loopback(address: Address) -> Address {
 }
 
 /// Fails with `ENETUNREACH` unless `ip` is on this machine or in the cluster's subnet. An address in the subnet passes
-/// even if no machine has it.
-pub fn check_route(task: &mut Task, ip: u128) -> Result<()> {
+/// even if no machine has it. A socket that is bound to an interface reaches only the addresses behind it.
+pub fn check_route(task: &mut Task, socket: NetSocket, ip: u128) -> Result<()> {
+    if !socket.model(task).interface.carries(ip) {
+        return Err(ENETUNREACH);
+    }
     if host_of(ip, task.schedule().host()).is_some() || is_near(ip) { Ok(()) } else { Err(ENETUNREACH) }
 }
 

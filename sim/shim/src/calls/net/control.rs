@@ -1,7 +1,10 @@
 //! The control messages that `recvmsg` returns with a UDP datagram: its destination address and interface, its hop
-//! limit and its traffic class. QUIC and DNS servers ask for them.
+//! limit, its traffic class and its time of arrival. QUIC and DNS servers ask for them.
 
-use super::{ETH0_INDEX, LO_INDEX, NetSocket, options};
+use super::{
+    ETH0_INDEX, LO_INDEX, NetSocket, Received,
+    options::{self, OptionName},
+};
 use crate::{
     kernel::net::{
         Protocol,
@@ -11,17 +14,10 @@ use crate::{
 };
 
 /// The control message type that carries the destination address and the interface of an IPv6 datagram.
-const IPV6_PKTINFO: u32 = 50;
+pub const IPV6_PKTINFO: u32 = 50;
 
 /// The control message type that carries the hop limit of an IPv6 datagram.
-const IPV6_HOPLIMIT: u32 = 52;
-
-/// The TTL or hop limit reported for every received datagram. A simulated datagram does not carry the sender's value.
-const DEFAULT_HOP_LIMIT: i32 = 64;
-
-/// The TOS or traffic class reported for every received datagram. A simulated datagram does not carry the sender's
-/// value.
-const DEFAULT_TRAFFIC_CLASS: i32 = 0;
+pub const IPV6_HOPLIMIT: u32 = 52;
 
 /// The size of `struct cmsghdr`.
 const CMSG_HEADER_BYTES: usize = 16;
@@ -40,35 +36,55 @@ pub struct ControlWriter {
 }
 
 /// Writes the control messages that the socket's options ask for to the program's `buffer`, in the same order as Linux.
-/// `destination` is the IP address to which the received datagram was sent. Only UDP sockets get any messages.
+/// TCP data gets only a timestamp, which is the time of the read.
 pub fn write_control_messages(
     task: &mut Task,
     socket: NetSocket,
-    destination: u128,
+    received: &Received,
     buffer: Bytes,
 ) -> Result<ControlWriter> {
     let mut writer = ControlWriter { buffer, length: 0, is_truncated: false };
+    let Received { destination, envelope, .. } = *received;
+    let has_options = task.has_fix(Fix::SocketOptions);
+    let now_ns = task.clock().wall_ns(task.now_ns());
+    // The program passes these addresses back when it responds, so they must be the ones that it knows.
+    let host = task.schedule().host();
+    let is_group = is_broadcast(destination) || is_multicast(destination);
+    let local = if is_group { own_ip(host, destination) } else { destination };
+    let [shown_local, shown_destination] =
+        [local, destination].map(|ip| if has_options { task.net.fixed.outer(ip) } else { ip });
+
     let model = socket.model(task);
+    let is_enabled = |option| options::is_enabled(model, option);
+    let arrival_ns = match model.protocol {
+        Protocol::Datagram if received.sender.is_some() => Some(envelope.arrival_ns),
+        Protocol::Stream if received.count > 0 => Some(now_ns),
+        _ => None,
+    };
+    if has_options && let Some(arrival_ns) = arrival_ns {
+        if is_enabled((SOL_SOCKET, SO_TIMESTAMP)) {
+            writer.append(SOL_SOCKET, SO_TIMESTAMP, &[Timeval::from_ns(arrival_ns).bytes()])?;
+        } else if is_enabled((SOL_SOCKET, SO_TIMESTAMPNS)) {
+            writer.append(SOL_SOCKET, SO_TIMESTAMPNS, &[Timespec::from_ns(arrival_ns).bytes()])?;
+        }
+    }
     if model.protocol != Protocol::Datagram {
         return Ok(writer);
     }
 
-    let is_enabled = |option| options::integer_option(model, option).is_some_and(|value| value != 0);
     let interface = if is_loopback(destination) { LO_INDEX } else { ETH0_INDEX }.to_ne_bytes();
-    let hop_limit = DEFAULT_HOP_LIMIT.to_ne_bytes();
-    let traffic_class = DEFAULT_TRAFFIC_CLASS.to_ne_bytes();
+    let hop_limit = i32::from(envelope.hop_limit).to_ne_bytes();
+    let traffic_class = i32::from(envelope.traffic_class).to_ne_bytes();
 
     // An IPv6 socket gets this message for IPv4 datagrams too, in place of `IP_PKTINFO`.
     let wants_v6_pktinfo = model.is_v6 && is_enabled((SOL_IPV6, IPV6_RECVPKTINFO));
     if wants_v6_pktinfo {
-        writer.append(SOL_IPV6, IPV6_PKTINFO, &[&destination.to_be_bytes(), &interface])?;
+        writer.append(SOL_IPV6, IPV6_PKTINFO, &[&shown_destination.to_be_bytes(), &interface])?;
     }
 
     if is_v4(destination) {
         if !wants_v6_pktinfo && is_enabled((SOL_IP, IP_PKTINFO)) {
-            let is_group = is_broadcast(destination) || is_multicast(destination);
-            let local = if is_group { own_ip(model.host, destination) } else { destination };
-            let [local, destination] = [local, destination].map(|ip| (ip as u32).to_be_bytes());
+            let [local, destination] = [shown_local, shown_destination].map(|ip| (ip as u32).to_be_bytes());
             writer.append(SOL_IP, IP_PKTINFO, &[&interface, &local, &destination])?;
         }
         if is_enabled((SOL_IP, IP_RECVTTL)) {
@@ -86,6 +102,22 @@ pub fn write_control_messages(
         }
     }
     Ok(writer)
+}
+
+/// Calls `visit` with the level, the type and the data of each control message in the program's buffer. Fails with
+/// `EINVAL` if a message has an impossible length.
+pub fn for_each_message(mut buffer: Bytes, mut visit: impl FnMut(OptionName, Bytes) -> Result<()>) -> Result<()> {
+    while buffer.length >= CMSG_HEADER_BYTES {
+        let Cmsghdr { cmsg_len, cmsg_level, cmsg_type } = buffer.at.cast().load()?;
+        if !(CMSG_HEADER_BYTES..=buffer.length).contains(&cmsg_len) {
+            return Err(EINVAL);
+        }
+        let (message, _) = buffer.split(cmsg_len);
+        let (_, data) = message.split(CMSG_HEADER_BYTES);
+        visit((cmsg_level, cmsg_type), data)?;
+        (_, buffer) = buffer.split(cmsg_len.checked_next_multiple_of(8).ok_or(EINVAL)?);
+    }
+    Ok(())
 }
 
 impl ControlWriter {

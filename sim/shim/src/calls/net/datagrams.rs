@@ -1,18 +1,20 @@
 //! Sends and receives on UDP sockets, and on the Netlink sockets with which programs query their network interfaces.
 //!
 //! Each datagram crosses the real socket as one packet with a header. An outgoing packet starts with the destination
-//! address. An incoming one starts with the sender's address, followed by the address to which it was sent.
+//! address. An incoming one starts with the sender's address, followed by the address to which it was sent. In both
+//! directions, an [`Envelope`] completes the header.
 
 use super::{
     NetSocket, REAL_SEND_FLAGS, Received, addresses,
     connect::{check_route, wildcard_to_loopback},
     message_reports::{Direction, report_message},
-    options,
+    options, send_options,
 };
 use crate::{
     kernel::net::{
-        Kind, Protocol, State,
+        Cork, Kind, Protocol, State,
         address::{Address, HEAD, host_of, is_broadcast, is_multicast},
+        envelope::Envelope,
     },
     prelude::*,
 };
@@ -35,6 +37,11 @@ fn iovecs_with_header(header: Bytes, buffers: Buffers) -> Result<([Bytes; IOVECS
     Ok((iovecs, count))
 }
 
+/// Returns the size of the header in front of each incoming datagram on the real socket.
+pub fn incoming_header_bytes(task: &Task) -> usize {
+    2 * HEAD + Envelope::bytes_in(&task.kernel.schedule)
+}
+
 /// Receives one datagram into the program's buffers, and waits for it if the call may block.
 pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result<Received> {
     /// How long a read waits for the harness to respond to a Netlink request, despite `MSG_DONTWAIT`. Linux responds
@@ -45,9 +52,10 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
     let real_flags = flags & (MSG_PEEK | MSG_TRUNC) | MSG_DONTWAIT;
     loop {
         socket.take_error(task)?;
-        let mut header = [[0; HEAD]; 2];
+        let mut header = [0; 2 * HEAD + Envelope::BYTES];
+        let header = &mut header[..incoming_header_bytes(task)];
         // SAFETY: the call gets the header's length, and returns before the header is read.
-        let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(header.as_flattened_mut()) }, buffers)?;
+        let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(&raw mut *header) }, buffers)?;
 
         match real::receive(socket.fd, &iovecs[..iovec_count], Bytes::ZERO, real_flags) {
             Err(EAGAIN) if may_await_netlink => {
@@ -63,16 +71,18 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
                 return if socket.may_block(flags) { Ok(Received::without_addresses(0)) } else { Err(EAGAIN) };
             }
             Ok((packet_bytes, message_flags)) => {
-                let sender = Address::from_bytes(&header[0]);
+                let (addresses, _) = header.as_chunks();
+                let sender = Address::from_bytes(&addresses[0]);
                 // The harness sends a packet from port 0 only to wake the program for an error. The program has seen
                 // that error by now, so skip the packet.
                 let is_wake_up =
                     packet_bytes != 0 && sender.port == 0 && socket.model(task).protocol == Protocol::Datagram;
                 if !is_wake_up {
                     return Ok(Received {
-                        count: packet_bytes.saturating_sub(2 * HEAD),
+                        count: packet_bytes.saturating_sub(header.len()),
                         sender: Some(sender),
-                        destination: Address::from_bytes(&header[1]).ip,
+                        destination: Address::from_bytes(&addresses[1]).ip,
+                        envelope: Envelope::from_bytes(&header[2 * HEAD..]).unwrap_or(Envelope::DEFAULT),
                         flags: message_flags,
                     });
                 }
@@ -87,6 +97,9 @@ fn resolve_destination(task: &mut Task, socket: NetSocket, sockaddr: Bytes) -> R
     let model = socket.model(task);
     if model.protocol == Protocol::Interfaces {
         return Ok(Address::default());
+    }
+    if model.cork.is_pending() {
+        return Ok(model.cork.destination);
     }
     let requested = if !sockaddr.at.is_null() {
         addresses::read_sockaddr(task, socket, sockaddr)?
@@ -105,26 +118,37 @@ fn resolve_destination(task: &mut Task, socket: NetSocket, sockaddr: Bytes) -> R
             return Err(EACCES);
         }
     } else if !is_multicast(destination.ip) {
-        check_route(task, destination.ip)?;
+        check_route(task, socket, destination.ip)?;
     }
     Ok(destination)
 }
 
-/// Sends the program's buffers as one datagram to `sockaddr`, or to the connected peer if that is null.
-pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, sockaddr: Bytes) -> Result {
+/// Sends the program's buffers as one datagram to the address in `message`, or to the connected peer if that is null.
+pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, message: Msghdr) -> Result {
+    let sockaddr = Bytes { at: message.msg_name, length: message.msg_namelen as usize };
     socket.take_error(task)?;
     let destination = resolve_destination(task, socket, sockaddr)?;
     addresses::ensure_port(task, socket)?;
     if socket.model(task).sends_no_more {
         return Err(EPIPE);
     }
-    if buffers.length() > PAYLOAD_BYTES_MAX {
+    let length = buffers.length().saturating_add(socket.model(task).cork.bytes);
+    if length > PAYLOAD_BYTES_MAX {
         return Err(EMSGSIZE);
     }
 
-    let header = destination.to_bytes();
+    let mut envelope = Envelope::DEFAULT;
+    if task.has_fix(Fix::SocketOptions) && socket.model(task).protocol == Protocol::Datagram {
+        envelope = send_options::envelope(task, socket, destination.ip, flags, message.msg_control)?;
+        send_options::check_size(socket.model(task), destination.ip, envelope, length)?;
+    }
+
+    let mut header = [0; HEAD + Envelope::BYTES];
+    header[..HEAD].copy_from_slice(&destination.to_bytes());
+    header[HEAD..].copy_from_slice(&envelope.to_bytes());
+    let header = &header[..HEAD + Envelope::bytes_in(task.schedule())];
     // SAFETY: the calls below only read the header, which outlives them.
-    let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(&header) }, buffers)?;
+    let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(header) }, buffers)?;
     while let Err(error) = real::send(socket.fd, &iovecs[..iovec_count], REAL_SEND_FLAGS) {
         if error != EAGAIN || !socket.may_block(flags) {
             return Err(error);
@@ -133,6 +157,7 @@ pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, so
         socket.wait_until_ready(task, POLLOUT)?;
     }
     socket.model(task).wants_space = false;
+    socket.model(task).cork = if envelope.is_corked { Cork { destination, bytes: length } } else { Cork::NONE };
 
     socket.notify_harness(task, Kind::Sent, 1);
     let host = task.schedule().host();

@@ -1,9 +1,9 @@
 //! `setsockopt` and `getsockopt` for network sockets.
 //!
-//! Most options are only stored, so that programs read back what they set. Those with an effect on the simulation
-//! include timeouts, keepalives, buffer sizes, address reuse and multicast.
+//! A socket stores its options, and the code that they affect reads them. Options that only tune performance, such as
+//! `TCP_NODELAY`, have no effect. `docs/kernel.md` lists them.
 
-use super::{NetSocket, let_harness_catch_up, multicast};
+use super::{NetSocket, let_harness_catch_up, multicast, option_rules};
 use crate::{
     kernel::net::{Kind, Protocol, Socket, State},
     prelude::*,
@@ -47,6 +47,9 @@ const INTEGER_OPTIONS: &[(u32, &[(u32, i32)])] = &[
 /// buffer size of a datagram socket.
 const BUFFER_BYTES_MAX: i32 = 212_992;
 
+/// The key of an unused entry in a socket's table of options.
+const FREE_KEY: u32 = 0;
+
 /// Returns whether options at `level`, such as `SOL_TCP`, apply to this kind of socket.
 fn supports_level(socket: &Socket, level: u32) -> bool {
     match level {
@@ -61,7 +64,7 @@ fn supports_level(socket: &Socket, level: u32) -> bool {
 }
 
 /// Packs an option's level and name into the key under which a [`Socket`] stores its value.
-fn storage_key((level, option): OptionName) -> u32 {
+pub fn storage_key((level, option): OptionName) -> u32 {
     level << 16 | option
 }
 
@@ -77,9 +80,13 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
         let_harness_catch_up(task);
     }
 
+    let has_rules = task.has_fix(Fix::SocketOptions);
     let model = socket.model(task);
     if !supports_level(model, level) {
         return Err(ENOPROTOOPT);
+    }
+    if has_rules && option_rules::set_special(model, name, Bytes { at: value.cast(), length })? {
+        return Ok(());
     }
     match name {
         (SOL_IP, IP_MULTICAST_IF) | (SOL_IPV6, IPV6_MULTICAST_IF) => {
@@ -90,13 +97,13 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
         | (SOL_IP | SOL_IPV6, MCAST_JOIN_GROUP | MCAST_LEAVE_GROUP) => {
             multicast::change_membership(task, socket, name, Bytes { at: value.cast(), length })?;
         }
-        // Congestion algorithms, Netlink options, devices and filters are accepted, but have no effect.
+        // The remaining Netlink options are hints. The others get here only in older kernel versions.
         (SOL_TCP, TCP_CONGESTION) | (SOL_NETLINK, _) => {}
         (SOL_SOCKET, SO_BINDTODEVICE | SO_ATTACH_FILTER | SO_DETACH_FILTER) => {}
 
         // An IP option may be given as a single byte. All other values are at least an `int`.
         (SOL_IP, _) if (1..i32::BYTES).contains(&length) => {
-            store_integer_option(model, name, value.cast::<u8>().load()?.into())?;
+            store_integer_option(task, socket, name, value.cast::<u8>().load()?.into())?;
         }
         _ if length < i32::BYTES => return Err(EINVAL),
 
@@ -110,7 +117,7 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
         (SOL_IPV6, IPV6_V6ONLY) if model.local.port != 0 => return Err(EINVAL),
         (SOL_IPV6, IPV6_V6ONLY) => model.only_v6 = value.load()? != 0,
         _ => {
-            store_integer_option(model, name, value.load()?)?;
+            store_integer_option(task, socket, name, value.load()?)?;
             // The harness acts on the receive buffer size, and on TCP timeouts while some connections get no responses.
             let is_receive_buffer = matches!(name, (SOL_SOCKET, SO_RCVBUF | SO_RCVBUFFORCE));
             let is_timeout =
@@ -124,15 +131,16 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
 }
 
 /// Validates an integer or boolean socket option by Linux's rules, and stores it in the socket. Fails with
-/// `ENOPROTOOPT` for an unknown option. If the socket's small table of options is full, a new option is silently
-/// dropped.
-fn store_integer_option(socket: &mut Socket, name: OptionName, value: i32) -> Result<()> {
+/// `ENOPROTOOPT` for an unknown option. Older kernel versions drop an option that does not fit into [`Socket::options`].
+fn store_integer_option(task: &mut Task, socket: NetSocket, name: OptionName, value: i32) -> Result<()> {
     /// The size to which Linux raises a smaller `SO_SNDBUF`.
     const SEND_BUFFER_BYTES_MIN: i32 = 4608;
     /// The size to which Linux raises a smaller `SO_RCVBUF`.
     const RECEIVE_BUFFER_BYTES_MIN: i32 = 2304;
-    /// The key of an unused entry in a socket's table of options.
-    const FREE_KEY: u32 = 0;
+
+    let has_rules = task.has_fix(Fix::SocketOptions);
+    let model = socket.model(task);
+    let value = if has_rules { option_rules::normalize(model, name, value)? } else { value };
 
     // Linux doubles the requested size of a buffer.
     let doubled = 2 * value.clamp(0, BUFFER_BYTES_MAX);
@@ -147,16 +155,29 @@ fn store_integer_option(socket: &mut Socket, name: OptionName, value: i32) -> Re
         _ => return Err(ENOPROTOOPT),
     };
 
-    let key = storage_key(name);
-    let index_of = |wanted| socket.options.iter().position(|(key, _)| *key == wanted);
-    if let Some(index) = index_of(key).or_else(|| index_of(FREE_KEY)) {
-        socket.options[index] = (key, value);
+    if has_rules {
+        store(model, name, value);
+        option_rules::apply(task, socket, name, value);
+    } else if model.options.iter().any(|(key, _)| [storage_key(name), FREE_KEY].contains(key)) {
+        store(model, name, value);
     }
     Ok(())
 }
 
+/// Stores the value of an option without validating it.
+pub fn store(socket: &mut Socket, name: OptionName, value: i32) {
+    let key = storage_key(name);
+    let mut entries = socket.options.iter_mut().chain(&mut socket.more_options);
+    *entries.find(|(stored, _)| [key, FREE_KEY].contains(stored)).expect("all options fit") = (key, value);
+}
+
+/// Returns whether an integer or boolean socket option is non-zero.
+pub fn is_enabled(socket: &Socket, name: OptionName) -> bool {
+    integer_option(socket, name).is_some_and(|value| value != 0)
+}
+
 /// Returns the default value of a socket option in [`INTEGER_OPTIONS`], or `None` if it is not listed there.
-fn integer_default((level, option): OptionName) -> Option<i32> {
+pub fn integer_default((level, option): OptionName) -> Option<i32> {
     let (_, options) = INTEGER_OPTIONS.iter().find(|(listed_level, _)| *listed_level == level)?;
     options.iter().find(|(listed_option, _)| *listed_option == option).map(|(_, default)| *default)
 }
@@ -176,6 +197,7 @@ pub fn integer_option(socket: &Socket, name: OptionName) -> Option<i32> {
 /// Implements `getsockopt` on a network socket. The value is truncated if the program's buffer is too small.
 pub fn get(task: &mut Task, socket: NetSocket, name: OptionName, out: OutBuffer) -> Result<()> {
     let (level, option) = name;
+    let has_rules = task.has_fix(Fix::SocketOptions);
     let model = socket.model(task);
     if !supports_level(model, level) {
         return Err(EOPNOTSUPP);
@@ -194,7 +216,8 @@ pub fn get(task: &mut Task, socket: NetSocket, name: OptionName, out: OutBuffer)
             return store(Timeval::from_ns(model.timeouts_ns[usize::from(option == SO_SNDTIMEO)]).bytes());
         }
         (SOL_TCP, TCP_INFO) => return store(tcp_info(model).bytes()),
-        (SOL_TCP, TCP_CONGESTION) => return store(b"cubic\0\0\0\0\0\0\0\0\0\0\0"),
+        (SOL_TCP, TCP_CONGESTION) => return store(&option_rules::congestion_algorithm(model)),
+        (SOL_SOCKET, SO_BINDTODEVICE) if has_rules => return store(option_rules::interface_name(model)),
         // Only Unix sockets know the process at the other end.
         (SOL_SOCKET, SO_PEERCRED) => return store(Ucred { pid: 0, uid: u32::MAX, gid: u32::MAX }.bytes()),
         (SOL_SOCKET, SO_PEERNAME) => return Err(ENOTCONN),
@@ -248,4 +271,21 @@ fn tcp_info(socket: &Socket) -> TcpInfo {
         info.tcpi_sacked = socket.backlog;
     }
     info
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_socket_has_room_for_all_options() {
+        let integers =
+            INTEGER_OPTIONS.iter().flat_map(|(level, options)| options.iter().map(|(name, _)| (*level, *name)));
+        let others = [(SOL_SOCKET, SO_SNDBUF), (SOL_SOCKET, SO_RCVBUF), (SOL_TCP, TCP_CONGESTION)];
+        let mut socket = Socket::new(0, 0, Protocol::Stream);
+        for name in integers.chain(BOOLEAN_OPTIONS.iter().copied()).chain(others) {
+            store(&mut socket, name, 77);
+            assert_eq!(integer_option(&socket, name), Some(77));
+        }
+    }
 }

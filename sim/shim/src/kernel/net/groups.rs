@@ -59,10 +59,10 @@ impl Groups {
 impl Net {
     /// Returns the slots of the sockets on the machine `host` that receive a broadcast or multicast datagram.
     ///
-    /// As on Linux, a socket need not have joined the group itself, as long as any socket on its machine has.
+    /// By default, a socket need not have joined the group itself, as long as any socket on its machine has.
     /// `is_local` says whether the datagram arrives on `lo`.
     pub fn all_receivers(&self, host: u32, from: Address, to: Address, is_local: bool) -> impl Iterator<Item = u32> {
-        let subscribes_machine = |membership: &Membership| {
+        let subscribes_machine = move |membership: &Membership| {
             membership.group == to.ip
                 && membership.is_loopback == is_local
                 && self.sockets[membership.slot as usize].host == host
@@ -73,7 +73,10 @@ impl Net {
             let socket = &self.sockets[*slot as usize];
             let is_destination = socket.host == host && socket.protocol == Protocol::Datagram && socket.receives(to);
             let accepts_sender = socket.state == State::Fresh || socket.peer == from;
-            reaches_machine && is_destination && accepts_sender
+            let is_own = |membership: &Membership| membership.slot == *slot && subscribes_machine(membership);
+            let accepts_group =
+                !socket.only_own_groups || !is_multicast(to.ip) || self.groups.current().iter().any(is_own);
+            reaches_machine && is_destination && accepts_sender && accepts_group
         })
     }
 }

@@ -92,7 +92,7 @@ impl Net {
         let addresses_overlap = covers(other.local.ip, other.only_v6, ip) || covers(ip, socket.only_v6, other.local.ip);
         let may_reuse = socket.reuses_address && other.reuses_address && other.state != State::Listening;
         let may_share = socket.shares_port && other.shares_port;
-        is_same_port && addresses_overlap && !may_reuse && !may_share
+        is_same_port && addresses_overlap && socket.interface.overlaps(other.interface) && !may_reuse && !may_share
     }
 
     /// Returns whether a bound socket may start listening. With `SO_REUSEADDR`, several sockets can bind to one port,

@@ -1,9 +1,52 @@
 //! The state of one simulated socket: everything about it that the real Unix socket behind it cannot represent.
 
-use super::address::{ANY, Address, covers, host_of};
+use super::address::{ANY, Address, covers, host_of, is_loopback};
 
 /// The maximum number of options that a socket remembers in [`Socket::options`].
 pub const OPTIONS_MAX: usize = 16;
+
+/// The number of further options that a socket remembers, so that there is room for every option that can be set.
+const MORE_OPTIONS_MAX: usize = 44;
+
+/// A network interface to which `SO_BINDTODEVICE` can restrict a socket. The discriminant is its index.
+#[repr(u8)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interface {
+    /// The socket is not restricted.
+    Any = 0,
+    Lo,
+    Eth0,
+}
+
+impl Interface {
+    /// Returns whether traffic to `ip` can use this interface.
+    pub(crate) fn carries(self, ip: u128) -> bool {
+        self == Self::Any || (self == Self::Lo) == is_loopback(ip)
+    }
+
+    /// Returns whether two sockets on these interfaces compete for a port.
+    pub(super) fn overlaps(self, other: Self) -> bool {
+        self == other || self == Self::Any || other == Self::Any
+    }
+}
+
+/// An unfinished datagram, which the harness holds back because of `UDP_CORK` or `MSG_MORE`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cork {
+    /// The destination of the first write. The port is zero if there is no unfinished datagram.
+    pub destination: Address,
+    /// The size so far.
+    pub bytes: usize,
+}
+
+impl Cork {
+    pub(crate) const NONE: Self = Self { destination: Address { ip: ANY, port: 0 }, bytes: 0 };
+
+    pub(crate) fn is_pending(&self) -> bool {
+        self.destination.port != 0
+    }
+}
 
 /// The connection state of a socket.
 #[repr(u32)]
@@ -103,11 +146,22 @@ pub struct Socket {
     pub timeouts_ns: [u64; 2],
     /// Other options that the program set, as pairs of key and value; see [`Socket::option`].
     pub options: [(u32, i32); OPTIONS_MAX],
+    /// The options that did not fit into `options`, whose length is released API.
+    pub(crate) more_options: [(u32, i32); MORE_OPTIONS_MAX],
+    /// `SO_BINDTODEVICE`: the only interface that the socket uses.
+    pub(crate) interface: Interface,
+    /// Whether `IP_MULTICAST_ALL` is off, so that the socket receives only the groups that it joined itself.
+    pub(crate) only_own_groups: bool,
+    /// The unfinished datagram of a UDP socket.
+    pub(crate) cork: Cork,
+    /// The position of the `MSG_OOB` byte among the `unsent` bytes, counting from 1, or zero if there is none.
+    #[doc(hidden)]
+    pub urgent_position: u32,
 }
 
 impl Socket {
     /// Returns an unbound and unconnected socket on the machine `host`, backed by the real socket with this inode.
-    pub(super) const fn new(host: u32, inode: u64, protocol: Protocol) -> Self {
+    pub(crate) const fn new(host: u32, inode: u64, protocol: Protocol) -> Self {
         let unspecified = Address { ip: ANY, port: 0 };
         Self {
             state: State::Fresh,
@@ -139,12 +193,19 @@ impl Socket {
             queued: 0,
             timeouts_ns: [0; 2],
             options: [(0, 0); OPTIONS_MAX],
+            more_options: [(0, 0); MORE_OPTIONS_MAX],
+            interface: Interface::Any,
+            only_own_groups: false,
+            cork: Cork::NONE,
+            urgent_position: 0,
         }
     }
 
     /// Returns the value of an option, if the program set it. The key is `level << 16 | name`.
     pub fn option(&self, key: u32) -> Option<i32> {
-        self.options.iter().find(|(option_key, _)| *option_key == key).map(|(_, value)| *value)
+        // Options are never removed, so the first free entry ends the list.
+        let mut stored = self.options.iter().chain(&self.more_options).take_while(|(option_key, _)| *option_key != 0);
+        stored.find(|(option_key, _)| *option_key == key).map(|(_, value)| *value)
     }
 
     /// Returns whether closing the socket resets its connection. It does if `SO_LINGER` is on with a timeout of zero,
@@ -166,7 +227,7 @@ impl Socket {
 
     /// Returns whether the socket's local port and address, which may be a wildcard, match the destination `to`.
     pub(super) fn receives(&self, to: Address) -> bool {
-        self.local.port == to.port && covers(self.local.ip, self.only_v6, to.ip)
+        self.local.port == to.port && covers(self.local.ip, self.only_v6, to.ip) && self.interface.carries(to.ip)
     }
 
     /// Returns the machine that the peer address leads to, or `None` if no machine can have that address. For a socket
