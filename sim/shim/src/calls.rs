@@ -66,6 +66,7 @@ mod capabilities;
 mod children;
 mod descriptors;
 mod directories;
+mod event_reads;
 mod failures;
 mod file_copies;
 mod files;

@@ -127,9 +127,18 @@ fn take_siginfo(task: &mut Task, signal: u32) -> Siginfo {
         task.schedule().take_notice(bit(signal)).map(Siginfo::from)
     } else {
         queue_in_real_kernel(task, bit(signal));
-        real::take_signal(bit(signal)).ok()
+        real::take_signal(bit(signal)).ok().map(|info| simulate_siginfo(task, info))
     };
     info.unwrap_or(Siginfo { si_signo: signal, ..Plain::ZERO })
+}
+
+/// Converts a `siginfo` that the real kernel dequeued into the one that the program sees.
+pub fn simulate_siginfo(task: &mut Task, mut info: Siginfo) -> Siginfo {
+    if info.si_signo == SIGCHLD && info.si_code > 0 && task.has_fix(Fix::HostValues) {
+        // These fields hold the child's real CPU time.
+        info.rest = Plain::ZERO;
+    }
+    info
 }
 
 /// Dequeues a pending signal that is both in `set` and one of the [`FAULT_SIGNALS`], such as a `SIGSEGV` sent with

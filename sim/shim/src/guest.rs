@@ -261,6 +261,31 @@ impl Buffers {
             Self::Many { .. } => None,
         })
     }
+
+    /// Returns the rest of the range that contains byte number `offset` of all the data. It is empty past the end.
+    pub fn part_from(self, mut offset: usize) -> Bytes {
+        for part in self.parts() {
+            if offset < part.length {
+                return part.split(offset).1;
+            }
+            offset -= part.length;
+        }
+        Bytes::ZERO
+    }
+
+    /// Reads a small value that starts at byte number `offset` of all the data. It may span several ranges.
+    pub fn load<T: Plain>(self, offset: usize) -> Result<T> {
+        let mut value = T::ZERO;
+        for (position, byte) in (offset..).zip(value.bytes_mut()) {
+            *byte = self.part_from(position).at.load()?;
+        }
+        Ok(value)
+    }
+
+    /// Writes a small value that starts at byte number `offset` of all the data. It may span several ranges.
+    pub fn store<T: Plain>(self, offset: usize, value: T) -> Result<()> {
+        (offset..).zip(value.bytes()).try_for_each(|(position, byte)| self.part_from(position).at.store(*byte))
+    }
 }
 
 /// The program's buffer for a variable-length result, with a pointer to its length, like the last two arguments of

@@ -311,8 +311,13 @@ fn record_changed_pages(task: &mut Task, mapping: Mapping) {
 
 /// Forwards `madvise`. Some kinds of advice drop page table entries or punch a hole, which would hide a change. So any
 /// mapped file pages in the range are first marked for comparison with their shadow copy.
-pub fn madvise(task: &mut Task, range: Bytes) -> Result {
+pub fn madvise(task: &mut Task, range: Bytes, advice: u32) -> Result {
     note_changes_in_memory_range(task, range);
+    if advice == MADV_FREE && task.has_fix(Fix::HostValues) {
+        // The host would zero the pages whenever it runs short of memory.
+        // SAFETY: `MADV_COLD` does not change the contents of memory.
+        return unsafe { sys!(__NR_madvise, range.at, range.length, MADV_COLD) };
+    }
     task.forward()
 }
 

@@ -94,6 +94,7 @@ pub fn file_losing_last_link(task: &Task, path: Path) -> Option<Stat> {
 pub fn forget_inode(task: &mut Task, deleted: Option<Stat>) {
     if let Some(stat) = deleted {
         task.outside.forget_inode(stat.st_dev, stat.st_ino);
+        task.nameless.forget_overflow_inode(stat.st_dev, stat.st_ino);
         task.nameless.forget_inode(stat.st_ino, stat.st_mode & S_IFMT);
     }
 }

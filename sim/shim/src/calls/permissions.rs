@@ -87,13 +87,8 @@ pub fn pipe(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
 // The handler forwards the original call, so the real kernel still sees the flags of `pipe2`.
 pub use self::pipe as pipe2;
 
-/// Forwards `socketpair`, and makes the caller's simulated user the owner of both sockets.
-pub fn socketpair(task: &mut Task, _family: u32, _kind: u32, _protocol: u32, fds: Ptr<[u32; 2]>) -> Result<()> {
-    forward_pair_creation(task, fds)
-}
-
 /// Forwards a `pipe` or `socketpair` call that writes two new descriptors to `fds`, and makes the caller their owner.
-fn forward_pair_creation(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
+pub fn forward_pair_creation(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
     task.forward()?;
     for fd in fds.load()? {
         take_ownership_of_fd(task, real::to_fd(fd as usize));

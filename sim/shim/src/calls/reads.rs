@@ -1,6 +1,6 @@
 //! The `read` family of calls, for files, pipes and sockets.
 
-use super::{net, unix};
+use super::{event_reads, net, unix};
 use crate::prelude::*;
 
 pub fn read(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
@@ -62,6 +62,7 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
         } else {
             task.schedule().changed_without_readiness();
         }
+        event_reads::rewrite(task, fd, &stat, buffers, result?)?;
         return result;
     }
 

@@ -273,6 +273,7 @@ pub fn rt_sigtimedwait(task: &mut Task, set: Ptr<u64>, out: Ptr<Siginfo>, timeou
         }
         delivery::queue_in_real_kernel(task, set & !FAULT_SIGNALS);
         if let Ok(info) = real::take_signal(set) {
+            let info = delivery::simulate_siginfo(task, info);
             delivery::forget_consumed_signals(task);
             return out.store_optional(info).map(|()| info.si_signo);
         }

@@ -14,12 +14,21 @@ use crate::prelude::*;
 pub fn socket(task: &mut Task, family: u32, type_and_flags: u32, protocol: u32) -> Result {
     task.process().uses_network = true;
     let fd = if family == AF_UNIX.into() {
-        task.forward()?
+        task.forward().inspect(|fd| unix::host_values::set_default_buffers(task, real::to_fd(*fd)))?
     } else {
         net::create_socket(task, family, type_and_flags, protocol)?
     };
     permissions::take_ownership_of_fd(task, real::to_fd(fd));
     Ok(fd)
+}
+
+/// Creates two connected real Unix sockets, which belong to the caller's simulated user.
+pub fn socketpair(task: &mut Task, _family: u32, _kind: u32, _protocol: u32, fds: Ptr<[u32; 2]>) -> Result<()> {
+    permissions::forward_pair_creation(task, fds)?;
+    for fd in fds.load()? {
+        unix::host_values::set_default_buffers(task, real::to_fd(fd as usize));
+    }
+    Ok(())
 }
 
 /// Combines a `sockaddr` pointer and its length. A handler cannot take them as [`Bytes`] directly, because the length
@@ -31,7 +40,7 @@ fn sockaddr_bytes(address: Ptr<u8>, length: u32) -> Bytes {
 pub fn bind(task: &mut Task, fd: Fd, address: Ptr<u8>, length: u32) -> Result<()> {
     match net::find(task, fd) {
         Some(socket) => addresses::bind(task, socket, sockaddr_bytes(address, length)),
-        None => unix::bind(task, sockaddr_bytes(address, length)),
+        None => unix::bind(task, fd, sockaddr_bytes(address, length)),
     }
 }
 
@@ -56,7 +65,11 @@ pub fn accept(task: &mut Task, fd: Fd, peer: OutBuffer) -> Result {
 pub fn accept4(task: &mut Task, fd: Fd, peer: OutBuffer, Flags(flags): Flags<{ O_CLOEXEC | O_NONBLOCK }>) -> Result {
     let accepted = match net::find(task, fd) {
         Some(socket) => connect::accept(task, socket, peer, flags)?,
-        None => unix::forward_without_blocking(task, fd, SO_RCVTIMEO)?,
+        None => {
+            let accepted = unix::forward_without_blocking(task, fd, SO_RCVTIMEO)?;
+            unix::host_values::set_default_buffers(task, real::to_fd(accepted));
+            accepted
+        }
     };
     permissions::take_ownership_of_fd(task, real::to_fd(accepted));
     Ok(accepted)
@@ -78,14 +91,14 @@ pub fn getpeername(task: &mut Task, fd: Fd, out: OutBuffer) -> Result<()> {
 }
 
 pub fn setsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, value: Ptr<i32>, length: u32) -> Result<()> {
-    let Some(socket) = net::find(task, fd) else { return unix::forward_and_wake(task) };
+    let Some(socket) = net::find(task, fd) else { return unix::setsockopt(task, fd, level, option) };
     options::set(task, socket, (level, option), value, length as usize)
 }
 
 pub fn getsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, out: OutBuffer) -> Result<()> {
     match net::find(task, fd) {
         Some(socket) => options::get(task, socket, (level, option), out),
-        None => unix::getsockopt(task, level, option, out),
+        None => unix::getsockopt(task, fd, level, option, out),
     }
 }
 

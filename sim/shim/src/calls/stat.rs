@@ -5,7 +5,7 @@
 
 use super::{files, overlays, permissions, proc, space};
 use crate::{
-    kernel::{EPOCH_NS, File},
+    kernel::{EPOCH_NS, File, outside::REAL_INODE_FLAG},
     prelude::*,
 };
 
@@ -24,10 +24,13 @@ pub const fn makedev(major: u32, minor: u32) -> u64 {
 /// inode. All others are numbered in the order in which programs first encounter them.
 pub fn visible_device_and_inode(task: &mut Task, device: u64, inode: u64) -> (u64, u64) {
     if device == task.kernel.settings.disk {
-        (DISK_DEVICE, inode)
-    } else {
-        (OTHER_DEVICE, task.outside.inode(device, inode))
+        return (DISK_DEVICE, inode);
     }
+    let visible = task.outside.inode(device, inode);
+    if visible & REAL_INODE_FLAG != 0 && task.has_fix(Fix::HostValues) {
+        return (OTHER_DEVICE, task.nameless.overflow_inode(device, inode));
+    }
+    (OTHER_DEVICE, visible)
 }
 
 /// Returns whether a file outside the simulated disk is a pipe, a socket, or a file without links such as a memfd. The

@@ -2,7 +2,7 @@
 //!
 //! The real results would differ between runs or between hosts, so they are replaced with fixed or simulated values.
 
-use super::{capabilities, report_missing, time};
+use super::{capabilities, proc, report_missing, time};
 use crate::prelude::*;
 
 /// Forwards `uname`, and replaces the host's kernel release and version with fixed ones.
@@ -51,6 +51,33 @@ pub fn sched_getattr(_: &mut Task, _pid: i32, out: Ptr<[u32; 12]>, capacity: u32
     let size = size_of_val(&attributes) as u32;
     attributes[0] = size;
     if capacity < size { Err(EINVAL) } else { out.store(attributes) }
+}
+
+/// Reports a fixed time slice, because the real one depends on the host's kernel and load.
+pub fn sched_rr_get_interval(task: &mut Task, pid: i32, out: Ptr<Timespec>) -> Result<()> {
+    /// One tick of a kernel with 250 ticks per second.
+    const SLICE_NS: u64 = 4_000_000;
+
+    task.forward()?;
+    if task.has_fix(Fix::HostValues) {
+        proc::check_same_machine(task, pid)?;
+        out.store(Timespec::from_ns(SLICE_NS))?;
+    }
+    Ok(())
+}
+
+/// Reports whether two processes share a kernel object. The real order of different objects depends on their addresses,
+/// so it is hidden.
+pub fn kcmp(task: &mut Task, first_pid: i32, second_pid: i32) -> Result {
+    /// The result that kcmp(2) defines for objects that differ, but have no known order.
+    const UNORDERED: usize = 3;
+
+    let order = proc::forward(task, first_pid)?;
+    if !task.has_fix(Fix::HostValues) {
+        return Ok(order);
+    }
+    proc::check_same_machine(task, second_pid)?;
+    Ok(if order == 0 { 0 } else { UNORDERED })
 }
 
 /// Always reports a nice value of 0.

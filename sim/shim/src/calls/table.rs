@@ -57,7 +57,7 @@ calls! {
         __NR_setsid => forward, Full;
         __NR_setpgid => forward, Full;
         __NR_pidfd_open => proc::forward, Full;
-        __NR_kcmp => proc::forward, Full;
+        __NR_kcmp => system::kcmp, Partly("different objects have no order");
         __NR_personality => forward, Full;
         __NR_membarrier => forward, Full;
         __NR_semget => forward, Full;
@@ -82,7 +82,7 @@ calls! {
         __NR_sched_getscheduler => ignore, Partly("the seed alone orders threads");
         __NR_sched_get_priority_max => forward, Full;
         __NR_sched_get_priority_min => forward, Full;
-        __NR_sched_rr_get_interval => forward, Full;
+        __NR_sched_rr_get_interval => system::sched_rr_get_interval, Partly("the interval is fixed");
         __NR_sched_setaffinity => ignore, Partly("the seed alone orders threads");
         __NR_sched_setscheduler => ignore, Partly("the seed alone orders threads");
         __NR_sched_setparam => ignore, Partly("the seed alone orders threads");
@@ -286,7 +286,7 @@ calls! {
         __NR_recvfrom => sockets::recvfrom, Full, Fast;
         __NR_recvmsg => sockets::recvmsg, Full, Fast;
         __NR_recvmmsg => sockets::recvmmsg, Full;
-        __NR_socketpair => permissions::socketpair, Full;
+        __NR_socketpair => sockets::socketpair, Full;
     }
 
     refused {

@@ -4,6 +4,8 @@
 //! make non-blocking calls, and wait in the model between attempts. They also keep programs from reaching the host's
 //! own sockets.
 
+pub mod host_values;
+
 use core::ffi::CStr;
 
 use super::{note_isolation_error, overlays, permissions, users::EFFECTIVE, writes::partial_result};
@@ -93,7 +95,10 @@ fn refuse_host_socket(task: &mut Task, sockaddr: Bytes) -> Result<()> {
 }
 
 /// Forwards `bind` on a Unix socket. If that creates a socket file, the file gets a simulated owner and mtime.
-pub fn bind(task: &mut Task, sockaddr: Bytes) -> Result<()> {
+pub fn bind(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
+    if task.has_fix(Fix::HostValues) && sockaddr.length == u16::BYTES && sockaddr.at.cast().load() == Ok(AF_UNIX) {
+        return host_values::autobind(task, fd);
+    }
     task.forward()?;
     if let Some(stat) = stat_socket_path(sockaddr) {
         permissions::take_ownership(task, &stat);
@@ -105,13 +110,27 @@ pub fn bind(task: &mut Task, sockaddr: Bytes) -> Result<()> {
 /// Implements `connect` on a Unix socket. Connections to the host's sockets are refused.
 pub fn connect(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
     refuse_host_socket(task, sockaddr)?;
+    if host_values::passes_credentials(task, fd) {
+        host_values::autobind(task, fd)?;
+    }
     forward_without_blocking(task, fd, SO_SNDTIMEO).map(drop)
+}
+
+/// Forwards `setsockopt` on a Unix socket.
+pub fn setsockopt(task: &mut Task, fd: Fd, level: u32, option: u32) -> Result<()> {
+    host_values::check_option(task, fd, (level, option))?;
+    if (level, option) == (SOL_SOCKET, SO_PASSCRED) && task.has_fix(Fix::HostValues) {
+        task.outside.passes_credentials = true;
+    }
+    forward_and_wake(task)
 }
 
 /// Forwards `getsockopt` on a Unix socket. For `SO_PEERCRED`, it substitutes the peer's simulated user and group, which
 /// the real kernel does not know.
-pub fn getsockopt(task: &mut Task, level: u32, option: u32, out: OutBuffer) -> Result<()> {
+pub fn getsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, out: OutBuffer) -> Result<()> {
+    host_values::check_option(task, fd, (level, option))?;
     forward_and_wake(task)?;
+    host_values::rewrite_option(task, fd, (level, option), out)?;
     if level == SOL_SOCKET && option == SO_PEERCRED && out.length.load()? as usize == Ucred::BYTES {
         let Ucred { pid, .. } = out.at.cast().load()?;
         if let Some(process) = task.schedule().process_of(pid) {
@@ -144,7 +163,9 @@ pub fn recvfrom(task: &mut Task, fd: Fd, buffer: Bytes, flags: u32, sender: OutB
 /// Implements `recvmsg` on a Unix socket. `MSG_WAITALL` is ignored.
 pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Result {
     let real_flags = flags & !MSG_WAITALL | MSG_DONTWAIT;
-    retry_while_blocked(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, real_flags))
+    let count = retry_while_blocked(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, real_flags))?;
+    host_values::rewrite_control_messages(task, message.load()?.msg_control)?;
+    Ok(count)
 }
 
 /// Implements `read` and `readv` on a Unix socket.
@@ -158,6 +179,9 @@ pub fn read(task: &mut Task, fd: Fd, buffers: Buffers) -> Result {
 /// A stream socket may accept only part of the data at first. A blocking call then sends the rest without the header.
 pub fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, header: Msghdr) -> Result {
     refuse_host_socket(task, Bytes { at: header.msg_name, length: header.msg_namelen as usize })?;
+    if host_values::passes_credentials(task, fd) && real::getsockopt(fd, SO_TYPE) != Ok(SOCK_STREAM) {
+        host_values::autobind(task, fd)?;
+    }
     if header.msg_control.length > 0 {
         // The message may pass an epoll instance to a process on any machine. The scheduler can then no longer tell
         // which descriptors a thread polls.

@@ -2,15 +2,26 @@
 //!
 //! Their real inode numbers come from a counter that the whole host shares, so they differ from run to run. Programs
 //! see synthetic numbers instead, which are assigned in the order in which programs first ask for them.
+//!
+//! The same table renumbers the cookies of inotify, and the files for which `outside` has no room.
 
-use super::user::{Owner, ROOT_OWNER};
+use super::{
+    trace::mix,
+    user::{Owner, ROOT_OWNER},
+};
 
 /// The size of the hash table of nameless files. Only the used pages take up memory. The table is emptied whenever it
 /// is half full, so all files then get new inode numbers, and belong to root.
 const BUCKETS: usize = 1 << 22;
 
-/// The first synthetic inode number for pipes and sockets. Files with a name have numbers outside this range.
+/// The first synthetic inode number for pipes and sockets. The numbers from `outside` are all lower.
 const FIRST_INODE: u64 = 100_000_000;
+
+/// Takes the place of the file type in the key of an inotify cookie. No file has this type.
+const COOKIE_TYPE: u32 = 1;
+
+/// Takes the place of the file type in the key of a file that has a name. No file has this type.
+const NAMED_TYPE: u32 = 2;
 
 /// The synthetic inode number and the owner of one pipe, socket or in-memory file.
 #[repr(C)]
@@ -50,6 +61,21 @@ impl Nameless {
             file.ordinal = self.inodes_assigned;
         }
         FIRST_INODE + u64::from(file.ordinal - 1)
+    }
+
+    /// Returns the cookie that programs see in the inotify events of a rename.
+    pub(crate) fn rename_cookie(&mut self, real_cookie: u32) -> u32 {
+        self.inode(real_cookie.into(), COOKIE_TYPE) as u32
+    }
+
+    /// Returns the inode number that programs see for a file with a name, once `outside` has run out of numbers.
+    pub(crate) fn overflow_inode(&mut self, device: u64, real_inode: u64) -> u64 {
+        self.inode(mix(0, device) ^ real_inode, NAMED_TYPE)
+    }
+
+    /// Drops the number that [`Self::overflow_inode`] gave a file, because the file was removed.
+    pub(crate) fn forget_overflow_inode(&mut self, device: u64, real_inode: u64) {
+        self.forget_inode(mix(0, device) ^ real_inode, NAMED_TYPE);
     }
 
     /// Returns the owner of a pipe, socket or in-memory file. It is root unless [`Self::set_owner`] changed it.

@@ -13,8 +13,8 @@ const INODE_BUCKETS: usize = 1 << 17;
 /// The maximum number of files outside the simulated disks that get a synthetic inode number.
 pub(super) const SYNTHETIC_INODES_MAX: usize = INODE_BUCKETS / 2;
 
-/// Once the synthetic inode numbers run out, programs see real ones with this bit set, so that the two cannot collide.
-const REAL_INODE_FLAG: u64 = 1 << 62;
+/// Once the synthetic inode numbers run out, [`Outside::inode`] returns real ones with this bit set.
+pub(crate) const REAL_INODE_FLAG: u64 = 1 << 62;
 
 /// The device number that marks a removed entry in the inode table. It matches no real file.
 const REMOVED_DEVICE: u64 = u64::MAX;
@@ -69,6 +69,8 @@ pub struct Outside {
     real_times: RealTimes,
     /// The state of the machine that runs a user's own test, if there is one.
     pub test: TestHost,
+    /// Whether any Unix socket has had `SO_PASSCRED`. Until then, only `bind` can give one an automatic name.
+    pub(crate) passes_credentials: bool,
     /// The number of synthetic inode numbers assigned so far.
     inode_count: u64,
     /// A hash table with linear probing, keyed by device and real inode.

@@ -64,6 +64,8 @@ fixes! {
     SocketOptions => 4;
     /// TCP supports `MSG_OOB`.
     UrgentData => 4;
+    /// Cookies, automatic socket names, the CPU time of children and similar values do not come from the host.
+    HostValues => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
