@@ -63,7 +63,8 @@ impl Cluster {
     pub(super) fn check_limits(&mut self) -> Result<(), MachineError> {
         let now_ns = self.now_ns();
         let operation_bytes: u64 = self.hosts.iter().map(|machine| machine.operation_bytes).sum();
-        let is_check_due = now_ns >= self.last_space_check_ns + SPACE_CHECK_INTERVAL_NS;
+        let is_requested = std::mem::take(&mut self.memory.outside().wants_space_check);
+        let is_check_due = is_requested || now_ns >= self.last_space_check_ns + SPACE_CHECK_INTERVAL_NS;
         if is_check_due {
             self.last_space_check_ns = now_ns;
             self.memory.mapped_files().close_removed();

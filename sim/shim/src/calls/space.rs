@@ -37,7 +37,7 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
     const CHECKED_ALLOCATION_BYTES: u64 = 1 << 28;
 
     let Some(stat) = record::on_disk(task, real::fstat(fd)).filter(|stat| stat.is(S_IFREG)) else {
-        return task.forward();
+        return task.forward().inspect(|_| count_written(task, length));
     };
     let inode = stat.st_ino;
     let end = offset.wrapping_add(length);
@@ -95,6 +95,23 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
         turn::table_full(task, Table::Extents);
     }
     Ok(0)
+}
+
+/// Counts bytes that a call added to real files, and regularly lets the harness check the run's space limit. Otherwise
+/// only its checks in real time could see a short peak, so the host's load would decide whether the run ends.
+pub fn count_written(task: &mut Task, bytes: u64) {
+    /// The checks in real time allow a quarter more than the limit, which exceeds this for limits of 16 MiB and more.
+    const CHECK_INTERVAL_BYTES: u64 = 4 << 20;
+
+    if !task.has_fix(Fix::SpaceChecks) || !task.kernel.settings.cluster {
+        return;
+    }
+    task.outside.unchecked_bytes += bytes;
+    if task.outside.unchecked_bytes >= CHECK_INTERVAL_BYTES {
+        task.outside.unchecked_bytes = 0;
+        task.outside.wants_space_check = true;
+        task.schedule().harness_ns = task.now_ns();
+    }
 }
 
 /// Releases the space that `fallocate` reserved beyond `length`, because the file was truncated to that length.

@@ -99,6 +99,7 @@ fn write_regular_file(
     if count == 0 {
         return Ok(0);
     }
+    space::count_written(task, count as u64);
     if !is_on_disk {
         overlays::touch(task, || Ok(*stat));
         return Ok(count);

@@ -66,6 +66,8 @@ fixes! {
     UrgentData => 4;
     /// Cookies, automatic socket names, the CPU time of children and similar values do not come from the host.
     HostValues => 4;
+    /// The harness measures the used space after a fixed amount of writes, even if no simulated time passes.
+    SpaceChecks => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
