@@ -8,7 +8,7 @@ pub mod host_values;
 
 use core::ffi::CStr;
 
-use super::{note_isolation_error, overlays, permissions, users::EFFECTIVE, writes::partial_result};
+use super::{net::control, note_isolation_error, overlays, permissions, users::EFFECTIVE, writes::partial_result};
 use crate::prelude::*;
 
 /// Forwards a call on a Unix socket that cannot block, and wakes the machine's waiting threads, because the call may
@@ -160,12 +160,38 @@ pub fn recvfrom(task: &mut Task, fd: Fd, buffer: Bytes, flags: u32, sender: OutB
     }
 }
 
-/// Implements `recvmsg` on a Unix socket. `MSG_WAITALL` is ignored.
+/// Implements `recvmsg` on a Unix socket. On a stream socket, it emulates `MSG_WAITALL` by receiving repeatedly.
 pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Result {
     let real_flags = flags & !MSG_WAITALL | MSG_DONTWAIT;
-    let count = retry_while_blocked(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, real_flags))?;
+    let request = message.load();
+    let mut total = retry_while_blocked(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, real_flags))?;
+
+    let waits_for_all = flags & (MSG_WAITALL | MSG_PEEK | MSG_OOB) == MSG_WAITALL && task.has_fix(Fix::WaitAll);
+    if waits_for_all && total > 0 && real::getsockopt(fd, SO_TYPE) == Ok(SOCK_STREAM) {
+        let request = request?;
+        let buffers = Buffers::new(request.msg_iov, request.msg_iovlen)?;
+        while total < buffers.length() && !carried_descriptors(message.load()?) {
+            let unfilled = buffers.part_from(total);
+            // SAFETY: the call only reads this one `iovec`, which outlives it.
+            let mut next = Msghdr { msg_iov: unsafe { lend(&unfilled) }, msg_iovlen: 1, ..request };
+            let attempt = |_: &mut Task| real::recvmsg(fd, &mut next, real_flags);
+            let Ok(count @ 1..) = retry_while_blocked(task, fd, flags, SO_RCVTIMEO, attempt) else { break };
+            total += count;
+            message.store(Msghdr { msg_iov: request.msg_iov, msg_iovlen: request.msg_iovlen, ..next })?;
+        }
+    }
     host_values::rewrite_control_messages(task, message.load()?.msg_control)?;
-    Ok(count)
+    Ok(total)
+}
+
+/// Returns whether a received message came with descriptors, or may have. Linux ends even a `MSG_WAITALL` read there.
+fn carried_descriptors(message: Msghdr) -> bool {
+    let mut has_rights = false;
+    let _ = control::for_each_message(message.msg_control, |name, _| {
+        has_rights |= name == (SOL_SOCKET, SCM_RIGHTS);
+        Ok(())
+    });
+    has_rights || message.msg_flags & MSG_CTRUNC != 0
 }
 
 /// Implements `read` and `readv` on a Unix socket.

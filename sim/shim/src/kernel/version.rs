@@ -68,6 +68,8 @@ fixes! {
     HostValues => 4;
     /// The harness measures the used space after a fixed amount of writes, even if no simulated time passes.
     SpaceChecks => 4;
+    /// `MSG_WAITALL` works with several buffers, and with `recvmsg` on Unix sockets.
+    WaitAll => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

@@ -13,23 +13,24 @@ use crate::{
     prelude::*,
 };
 
-/// Receives TCP data into the program's buffers, and returns the number of bytes. `MSG_WAITALL` and `MSG_TRUNC` take
-/// effect only if there is a single buffer.
+/// Receives TCP data into the program's buffers, and returns the number of bytes.
 pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result {
-    let Buffers::One(buffer) = buffers else { return receive_available(task, socket, buffers, flags) };
+    if matches!(buffers, Buffers::Many { .. }) && !task.has_fix(Fix::WaitAll) {
+        return receive_available(task, socket, buffers, flags);
+    }
     if flags & MSG_TRUNC != 0 {
-        return discard(task, socket, buffer.length, flags & !MSG_TRUNC);
+        return discard(task, socket, buffers.length(), flags & !MSG_TRUNC);
     }
 
     let must_fill_buffer = flags & (MSG_WAITALL | MSG_PEEK) == MSG_WAITALL;
     let mut total = 0;
     loop {
-        let (_, unfilled) = buffer.split(total);
-        match receive_available(task, socket, Buffers::One(unfilled), flags) {
+        let unfilled = if total == 0 { buffers } else { Buffers::One(buffers.part_from(total)) };
+        match receive_available(task, socket, unfilled, flags) {
             Ok(count @ 1..) => total += count,
             eof_or_error => return partial_result(total, eof_or_error),
         }
-        if !must_fill_buffer || total == buffer.length {
+        if !must_fill_buffer || total == buffers.length() {
             return Ok(total);
         }
     }
