@@ -138,6 +138,10 @@ pub fn simulate_siginfo(task: &mut Task, mut info: Siginfo) -> Siginfo {
         // These fields hold the child's real CPU time.
         info.rest = Plain::ZERO;
     }
+    if info.si_code == SI_TIMER && task.has_fix(Fix::TimerDetails) {
+        let [timer, _] = info.details;
+        info.details = [timer, task.schedule().take_overruns(timer)];
+    }
     info
 }
 
@@ -238,14 +242,14 @@ pub fn with_mask(task: &mut Task, mask: Ptr<u64>, wait: impl FnOnce(&mut Task) -
 
 /// Sends one simulated `SIGPIPE` to the running thread, which wrote to a pipe or socket whose other end is closed.
 pub fn raise_sigpipe(task: &mut Task) {
+    let sender = if task.has_fix(Fix::SignalDetails) { task.process().pid } else { task.thread().tid };
     let schedule = task.schedule();
     let process = schedule.process();
     let thread = schedule.holder;
-    let tid = schedule.running().tid;
     // The real kernel may also have sent one. Discard it, to avoid a duplicate.
     while real::take_signal(bit(SIGPIPE)).is_ok() {}
     schedule.running().pending &= !bit(SIGPIPE);
-    schedule.notify(Notice { process, thread, signal: SIGPIPE, details: [tid, 0], ..Notice::NONE });
+    schedule.notify(Notice { process, thread, signal: SIGPIPE, details: [sender, 0], ..Notice::NONE });
 }
 
 /// Terminates the running process with a fatal signal, both in the model and in the real kernel.

@@ -102,6 +102,9 @@ fn apply_execve_to_model(task: &mut Task) {
     let process = task.schedule().process();
     task.schedule().end_threads(process, Some(holder));
     task.process().caught = 0;
+    if task.has_fix(Fix::SignalDetails) {
+        task.process().wants_no_news = false;
+    }
     task.local.owner = process;
 
     // Ignored signals stay ignored. The real kernel cannot track that for fault signals, because the shim handles them.

@@ -32,7 +32,7 @@ pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result
     Ok(result)
 }
 
-/// Forwards `dup`. The duplicate of a `timerfd` refers to the same simulated timer.
+/// Forwards `dup` or `F_DUPFD`. The duplicate of a `timerfd` refers to the same simulated timer.
 pub fn dup(task: &mut Task, from: Fd) -> Result {
     task.schedule().changed_without_readiness();
     let duplicate = task.forward()?;
@@ -81,6 +81,7 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
             let attempt = |_: &mut Task| unsafe { sys!(__NR_fcntl, fd, command, lock) };
             waits::retry(task, NO_TIMEOUT, &[Err(EAGAIN), Err(EACCES)], attempt)
         }
+        F_DUPFD | F_DUPFD_CLOEXEC if task.has_fix(Fix::TimerDetails) => dup(task, fd),
         // Duplicates, flags and non-blocking locks.
         F_DUPFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK | F_DUPFD_CLOEXEC => {
             task.schedule().changed_without_readiness();

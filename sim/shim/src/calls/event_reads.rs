@@ -11,6 +11,9 @@ const COOKIE_OFFSET: usize = 8;
 /// The size of a `struct signalfd_siginfo`.
 const SIGNALFD_EVENT_BYTES: usize = 128;
 
+/// The offset of `ssi_overrun` in a `struct signalfd_siginfo`.
+const OVERRUN_OFFSET: usize = 32;
+
 /// The offset of `ssi_utime` in a `struct signalfd_siginfo`. `ssi_stime` follows it.
 const CPU_TIMES_OFFSET: usize = 56;
 
@@ -24,7 +27,7 @@ pub fn rewrite(task: &mut Task, fd: Fd, stat: &Stat, buffers: Buffers, count: us
     let link = real::format(&mut link, format_args!("{REAL_PROC}/thread-self/fd/{}", fd.0));
     match real::readlink(link, &mut [0; 32]) {
         b"anon_inode:inotify" => rewrite_cookies(task, buffers, count),
-        b"anon_inode:[signalfd]" => rewrite_signals(buffers, count),
+        b"anon_inode:[signalfd]" => rewrite_signals(task, buffers, count),
         _ => Ok(()),
     }
 }
@@ -42,10 +45,14 @@ fn rewrite_cookies(task: &mut Task, buffers: Buffers, count: usize) -> Result<()
     Ok(())
 }
 
-/// Zeroes the real CPU time that `SIGCHLD` carries.
-fn rewrite_signals(buffers: Buffers, count: usize) -> Result<()> {
+/// Zeroes the real CPU time that `SIGCHLD` carries, and fills in the overruns of timers.
+fn rewrite_signals(task: &mut Task, buffers: Buffers, count: usize) -> Result<()> {
     for offset in (0..count).step_by(SIGNALFD_EVENT_BYTES) {
         buffers.store(offset + CPU_TIMES_OFFSET, [0_u64; 2])?;
+        let [_signal, _errno, code, _pid, _uid, _fd, timer] = buffers.load::<[u32; 7]>(offset)?;
+        if code as i32 == SI_TIMER {
+            buffers.store(offset + OVERRUN_OFFSET, task.schedule().take_overruns(timer))?;
+        }
     }
     Ok(())
 }

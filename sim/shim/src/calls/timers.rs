@@ -146,9 +146,12 @@ pub fn timer_gettime(task: &mut Task, id: u32, out: ItimerspecPtr) -> Result<()>
     get_timer(task, slot, out)
 }
 
-/// Returns how often a POSIX timer has expired since it was last set, not counting the first time.
+/// Returns how often a POSIX timer expired again while its last delivered signal was pending.
 pub fn timer_getoverrun(task: &mut Task, id: u32) -> Result<u32> {
     let slot = posix_timer_slot(task, id)?;
+    if task.has_fix(Fix::TimerDetails) {
+        return Ok(task.schedule().timer_overruns[slot]);
+    }
     Ok(task.schedule().alarms[slot].count.saturating_sub(1))
 }
 

@@ -8,6 +8,7 @@ use super::{
     schedule::{NEVER, Schedule, State, THREADS, Wait, WaitKind},
     signal::{CHILD, News, Notice},
     timer::Alarm,
+    version::Fix,
 };
 
 /// The maximum number of live processes on all machines.
@@ -105,7 +106,8 @@ impl Schedule {
     pub fn add_process(&mut self) -> Option<u32> {
         let parent = self.process();
         let Process { caught, ignored, host, program, uses_network, .. } = self.processes[parent as usize];
-        let child = Process { caught, ignored, host, program, uses_network, ..Process::new(0, parent) };
+        let wants_no_news = self.processes[parent as usize].wants_no_news && self.has_fix(Fix::SignalDetails);
+        let child = Process { caught, wants_no_news, ignored, host, program, uses_network, ..Process::new(0, parent) };
         let (_, thread) = self.insert_process(child)?;
         Some(thread)
     }

@@ -147,6 +147,8 @@ pub struct Schedule {
     pub(super) thread_cpu_ns: [u64; THREADS],
     /// The simulated CPU time that the process in each slot has used.
     pub(super) process_cpu_ns: [u64; PROCESSES],
+    /// For each POSIX timer, the number of further expirations that its last delivered signal stood for.
+    pub(crate) timer_overruns: [u32; ALARMS],
     /// For each thread slot, the number of *idle* spins since the thread's last system call. In a spin, a busy-waiting
     /// thread lets others run. A spin is idle if no thread made a call since the previous spin of any thread.
     pub(crate) idle_spins: [u32; THREADS],
@@ -193,6 +195,7 @@ impl Schedule {
             pollers: Pollers::NONE,
             thread_cpu_ns: [0; THREADS],
             process_cpu_ns: [0; PROCESSES],
+            timer_overruns: [0; ALARMS],
             idle_spins: [0; THREADS],
             version: super::version::FIRST,
         }

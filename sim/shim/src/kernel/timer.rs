@@ -5,7 +5,8 @@
 
 use super::{
     schedule::{NEVER, Schedule, THREADS},
-    signal::{FREE, Notice},
+    signal::{FREE, Notice, bit},
+    version::Fix,
 };
 use crate::abi::{SI_KERNEL, SI_TIMER, SIGALRM};
 
@@ -42,7 +43,7 @@ pub struct Alarm {
     /// The slot of the thread that receives the signal, or [`FREE`] if it goes to the process.
     pub thread: u32,
     /// The number of expirations since the timer was set. For a timerfd, the shim resets it whenever it passes the
-    /// count on to the descriptor.
+    /// count on to the descriptor. For a POSIX timer, it does so whenever it delivers the signal.
     pub count: u32,
     /// The `si_value` that the signal carries.
     pub value: u64,
@@ -72,6 +73,7 @@ impl Schedule {
     pub fn add_alarm(&mut self, alarm: Alarm) -> Option<usize> {
         let slot = self.alarms.iter().position(|alarm| alarm.process == FREE)?;
         self.alarms[slot] = alarm;
+        self.timer_overruns[slot] = 0;
         self.alarms_used = self.alarms_used.max(slot as u32 + 1);
         Some(slot)
     }
@@ -97,8 +99,27 @@ impl Schedule {
         alarm.at_ns = at_ns;
         alarm.every_ns = every_ns;
         alarm.count = 0;
+        self.timer_overruns[slot] = 0;
         self.alarm_ns = self.alarm_ns.min(at_ns);
         previous
+    }
+
+    /// Notes that the running process takes the signal of its POSIX timer `id`, and returns the signal's `si_overrun`.
+    pub(crate) fn take_overruns(&mut self, id: u32) -> u32 {
+        let process = self.process();
+        let is_own = |alarm: &&mut Alarm| alarm.process == process && alarm.purpose == Use::Timer;
+        let Some(alarm) = self.alarms.get_mut(id as usize).filter(is_own) else { return 0 };
+        let overruns = core::mem::take(&mut alarm.count).saturating_sub(1);
+        self.timer_overruns[id as usize] = overruns;
+        overruns
+    }
+
+    /// Returns whether the last signal of a POSIX timer is still pending. A timer never queues a second one.
+    fn has_pending_signal(&self, slot: usize) -> bool {
+        let Alarm { process, purpose, signal, thread, count, .. } = self.alarms[slot];
+        let pending =
+            self.threads.get(thread as usize).map_or(self.processes[process as usize].pending, |thread| thread.pending);
+        purpose == Use::Timer && count > 0 && signal != 0 && pending & bit(signal) != 0
     }
 
     /// Fires all timers that are due.
@@ -118,6 +139,7 @@ impl Schedule {
     /// Handles a timer that is due: counts its expirations, and re-arms it if it is periodic. Then sends its signal
     /// once or, for a timerfd, wakes the threads that may be waiting for it.
     fn fire_timer(&mut self, slot: usize) {
+        let is_overrun = self.has_fix(Fix::TimerDetails) && self.has_pending_signal(slot);
         let alarm = &mut self.alarms[slot];
         let late_ns = self.now_ns - alarm.at_ns;
         let expirations = 1 + late_ns.checked_div(alarm.every_ns).unwrap_or(0);
@@ -127,7 +149,7 @@ impl Schedule {
         let Alarm { process, purpose, signal, thread, value, .. } = *alarm;
         if purpose == Use::Descriptor {
             self.changed_on(self.processes[process as usize].host);
-        } else if signal != 0 {
+        } else if signal != 0 && !is_overrun {
             // The signal of a POSIX timer carries the timer's ID, which is its slot.
             let (code, details) =
                 if purpose == Use::Timer { (SI_TIMER, [slot as u32, 0]) } else { (SI_KERNEL, [0; 2]) };

@@ -70,6 +70,10 @@ fixes! {
     SpaceChecks => 4;
     /// `MSG_WAITALL` works with several buffers, and with `recvmsg` on Unix sockets.
     WaitAll => 4;
+    /// `F_DUPFD` duplicates a timerfd, and a POSIX timer counts the overruns of each signal separately.
+    TimerDetails => 4;
+    /// `SIGPIPE` names the process as its sender. `fork` keeps `SA_NOCLDSTOP`, and `execve` clears it.
+    SignalDetails => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
