@@ -12,7 +12,10 @@ use super::{Cluster, HostId, Remover};
 use crate::{
     ErrorContext as _, MachineError,
     disk::Disk,
-    kernel::fault::{FAULTS, Fault},
+    kernel::{
+        fault::{FAULTS, Fault},
+        version::Fix,
+    },
     record::Operation,
 };
 
@@ -87,13 +90,20 @@ impl Cluster {
     pub fn overwrite(&mut self, host: HostId, path: &Path, offset: u64, bytes: &[u8]) -> Result<(), MachineError> {
         self.sync_disk(host);
         let file = fs::OpenOptions::new().write(true).open(path).context("damage a file")?;
+        let before = file.metadata().context("damage a file")?;
         file.write_all_at(bytes, offset).context("damage a file")?;
-        let inode = file.metadata().context("damage a file")?.ino();
+        let inode = before.ino();
         self.memory.mapped_files().note_write(inode);
 
         let write = Operation::Write { inode, offset, bytes: bytes.to_vec(), durable: true, is_part: false };
         let now_ns = self.now_ns();
-        self.hosts[host as usize].operations.push((now_ns, write));
+        if self.memory.kernel().schedule.has_fix(Fix::DamageTimes) {
+            // Programs see the real mtime of a file that they have not changed since the machine booted.
+            before.modified().and_then(|time| file.set_modified(time)).context("damage a file")?;
+            self.store_disk_operation(host, now_ns, write);
+        } else {
+            self.hosts[host as usize].operations.push((now_ns, write));
+        }
         Ok(())
     }
 }

@@ -51,6 +51,16 @@ impl FileNames {
         }
     }
 
+    /// Swaps the files of two directory entries, as `RENAME_EXCHANGE` does.
+    pub(super) fn exchange(&mut self, one: &Name, other: &Name) {
+        let moves = [(self.inode_by_name.remove(one), other), (self.inode_by_name.remove(other), one)];
+        for (inode, name) in moves {
+            if let Some(inode) = inode {
+                self.insert(name, inode);
+            }
+        }
+    }
+
     /// Returns the most recent path of a file, even if it was removed. The path of the disk's root is empty.
     pub(super) fn inode_path(&self, inode: Inode) -> String {
         self.name_by_inode.get(&inode).map(|name| self.name_path(name)).unwrap_or_default()

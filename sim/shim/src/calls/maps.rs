@@ -345,11 +345,20 @@ fn lowest_mapping(task: &Task, range: Bytes) -> Option<Mapping> {
     overlapping.min_by_key(|mapping| mapping.start.address()).copied()
 }
 
-/// Records an `MS_SYNC` as a sync of the corresponding range of the file. Only the first mapping of the simulated disk
-/// that overlaps `range` is synced. No real call is made.
+/// Records an `MS_SYNC` as a sync of the corresponding range of each mapped file. No real sync is made.
 pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {
     if !range.at.address().is_multiple_of(PAGE_SIZE) {
         return Err(EINVAL);
+    }
+    if task.has_fix(Fix::MsyncRanges) {
+        if flags & MS_SYNC != 0 {
+            if flags & MS_ASYNC != 0 {
+                return Err(EINVAL);
+            }
+            sync_mappings(task, range)?;
+        }
+        // SAFETY: with `MS_ASYNC`, the call only checks that the whole range is mapped.
+        return unsafe { sys!(__NR_msync, range.at, range.length, MS_ASYNC) }.map(drop);
     }
     if flags & MS_SYNC != 0
         && let Some(&mapping) = task.local.mappings.iter().find(|mapping| mapping.overlaps(range))
@@ -360,6 +369,23 @@ pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_A
         record::apply_disk_faults(task, mapping.inode, Affected::Sync)?;
         let end = start + range.length.next_multiple_of(PAGE_SIZE);
         record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
+    }
+    Ok(())
+}
+
+/// Syncs the file pages that are mapped in a range of memory, in the order of their addresses.
+fn sync_mappings(task: &mut Task, mut range: Bytes) -> Result<()> {
+    while range.length > 0
+        && let Some(mapping) = lowest_mapping(task, range)
+    {
+        let address = range.at.address();
+        let start = mapping.clamped_file_offset(address);
+        let end = mapping.clamped_file_offset(address.saturating_add(range.length)).next_multiple_of(PAGE_SIZE);
+        let has_work = true;
+        record::wait_for_sync(task, has_work);
+        record::apply_disk_faults(task, mapping.inode, Affected::Sync)?;
+        record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
+        (_, range) = range.split(mapping.start.address() + mapping.length - address);
     }
     Ok(())
 }

@@ -154,6 +154,9 @@ fn change_owner(task: &mut Task, stat: &Stat, requested: Owner) -> Result<()> {
         return Err(EPERM);
     }
 
+    if task.has_fix(Fix::FileDetails) && record::is_on_disk(task, stat) {
+        record::touch(task, stat.st_ino, Changed::Metadata);
+    }
     if new != old {
         store_owner(task, stat, new);
         if record::is_on_disk(task, stat) {

@@ -149,12 +149,17 @@ pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Re
         real = path.stat(0)?;
     }
 
+    out.store(simulate_stat_at(task, path, flags, real))
+}
+
+/// Converts the real result of `newfstatat` or `statx` with these arguments into the one that programs see.
+fn simulate_stat_at(task: &mut Task, path: Path, flags: u32, real: Stat) -> Stat {
     let mut stat = if flags & AT_EMPTY_PATH != 0 { simulate_fstat(task, real) } else { simulate_stat(task, real) };
     if real.is(S_IFREG) && !record::is_on_disk(task, &real) && is_installed_python_module(path) {
         let whole_seconds_ns = real.st_mtime.ns() / SECOND_NS * SECOND_NS;
         stat.st_mtime = Timespec::from_ns(whole_seconds_ns);
     }
-    out.store(stat)
+    stat
 }
 
 /// Returns whether `path` names a `.py` file in a Python library directory. `stat` reports the real mtime of such a
@@ -187,7 +192,16 @@ pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>
         real = out.load()?;
     }
 
-    let stat = simulate_stat(task, stat_from_statx(&real));
+    let real_stat = stat_from_statx(&real);
+    let stat = if task.has_fix(Fix::FileDetails) {
+        simulate_stat_at(task, path, flags, real_stat)
+    } else {
+        simulate_stat(task, real_stat)
+    };
+    if stat.st_rdev != 0 {
+        // The file only pretends to be a device.
+        real.stx_rdev_major = stat.st_rdev as u32 >> 8;
+    }
     out.store(Statx {
         stx_mask: STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID,
         stx_ino: stat.st_ino,

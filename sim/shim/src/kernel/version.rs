@@ -74,6 +74,12 @@ fixes! {
     TimerDetails => 4;
     /// `SIGPIPE` names the process as its sender. `fork` keeps `SA_NOCLDSTOP`, and `execve` clears it.
     SignalDetails => 4;
+    /// `msync` syncs exactly the mapped pages in its range, in all mappings.
+    MsyncRanges => 4;
+    /// `chown` sets the ctime, `statx` agrees with `stat`, and events follow `RENAME_EXCHANGE`.
+    FileDetails => 4;
+    /// A damaged file gets its timestamps from the simulated date, and never from the host's clock.
+    DamageTimes => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
