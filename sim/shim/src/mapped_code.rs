@@ -6,7 +6,12 @@
 //!
 //! Code that a program generates at run time is not patched, except for that of Java's HotSpot.
 
-use crate::{breakpoints, calls::limits::without_memory_limits, kernel::schedule::SCANS, prelude::*};
+use crate::{
+    breakpoints,
+    calls::limits::without_memory_limits,
+    kernel::{processor::PATCHES_MAX, schedule::SCANS},
+    prelude::*,
+};
 
 /// Prepares a new private, executable mapping of the file `fd`: applies the harness's byte patches, such as those for
 /// `cpuid`, and sets function breakpoints. `protection` is the protection that the program asked for.
@@ -17,6 +22,10 @@ pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, file_offset: usize, protec
     if task.processor.changes_of(key).is_none() {
         task.processor.question = (key, fd.0);
         turn::ask_harness(task, SCANS);
+        let may_be_cut = task.processor.changes_of(key).is_some_and(|changes| changes.len() == PATCHES_MAX);
+        if may_be_cut && task.has_fix(Fix::PatchLimit) {
+            turn::table_full(task, Table::Patches);
+        }
     }
 
     // Convert the file offsets to offsets in the mapping, and drop those that lie outside it.

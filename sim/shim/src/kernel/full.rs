@@ -11,6 +11,7 @@ use super::{
     breakpoints::{MAPPED_FILES_MAX, POINTS},
     extents::EXTENTS_MAX,
     net::SOCKETS,
+    processor::PATCHES_MAX,
     schedule::HARNESS,
     timer::ALARMS,
 };
@@ -58,6 +59,8 @@ tables! {
     Libraries => MAPPED_FILES_MAX, "files with breakpoints in one process";
     #[doc(hidden)]
     Extents => EXTENTS_MAX, "ranges of `fallocate` in one run";
+    #[doc(hidden)]
+    Patches => PATCHES_MAX - 1, "patched bytes of code in one file";
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ const XSAVE_AREA_BYTES: u32 = 2696;
 const SCANNED_FILES_MAX: usize = 4096;
 
 /// The maximum number of patched bytes that are cached at a time, for all files together.
-const PATCHES_MAX: usize = 1 << 16;
+pub(crate) const PATCHES_MAX: usize = 1 << 16;
 
 /// The simulated CPU's baseline features, such as MMX and SSE2: the bits in edx of `cpuid` leaf 1, which are also the
 /// value of `AT_HWCAP`.

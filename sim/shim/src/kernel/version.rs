@@ -80,6 +80,8 @@ fixes! {
     FileDetails => 4;
     /// A damaged file gets its timestamps from the simulated date, and never from the host's clock.
     DamageTimes => 4;
+    /// A file with too many instructions to patch ends the run, instead of reaching the real CPU with the rest.
+    PatchLimit => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
