@@ -11,6 +11,7 @@ mod linked;
 mod net;
 #[allow(unsafe_code, reason = "std has no safe form of many calls")]
 mod programs;
+mod raw;
 mod wire;
 
 use std::io::Write as _;

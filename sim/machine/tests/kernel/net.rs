@@ -4,6 +4,8 @@
 mod details;
 mod files;
 mod loopback;
+mod messages;
+mod processes;
 mod servers;
 
 use std::{
@@ -46,9 +48,18 @@ const PROGRAMS: &[Row] = &[
     ("net-reconnect", loopback::reconnect),
     ("net-low-water", loopback::low_water),
     ("net-udp-shutdown", loopback::udp_shutdown),
+    ("net-boundaries", messages::boundaries),
+    ("net-envelopes", messages::envelopes),
+    ("net-option-effects", messages::option_effects),
+    ("net-urgent", messages::urgent),
+    ("net-wait-all", messages::wait_all),
     // These need the newest version of the kernel with every seed.
     ("net-early-times", files::early_times),
     ("net-memory-limits", files::memory_limits),
+    ("net-chown-time", files::chown_time),
+    ("net-dropped-capabilities", processes::dropped_capabilities),
+    ("net-timer-details", processes::timer_details),
+    ("net-signal-details", processes::signal_details),
     // Only the hosts of a cluster have them.
     ("net-attributes", crate::programs::attributes),
 ];

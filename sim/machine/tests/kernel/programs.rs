@@ -1,7 +1,7 @@
 //! The test programs. Each prints results that are the same in every run on the real kernel.
 
 mod arguments;
-mod c;
+pub mod c;
 mod devices;
 mod fifos;
 mod mappings;

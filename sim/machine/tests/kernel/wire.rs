@@ -1,8 +1,12 @@
 //! Tests a simulated cluster: cut, lossy and slow links, connection resets, clocks and the log.
 
 mod abandoned;
+mod failed_calls;
+mod files;
+mod host_values;
 mod large;
 mod names;
+mod options;
 mod pollers;
 mod reports;
 mod space;
@@ -37,7 +41,8 @@ const CHECKS: &[Row] = &[
 /// seed nothing to decide.
 fn seeds(name: &str) -> u64 {
     match name {
-        "wire-long-answers" | "disk-full" => 1,
+        "wire-long-answers" | "wire-options" => 1,
+        _ if ["disk-", "failed-", "host-"].iter().any(|prefix| name.starts_with(prefix)) => 1,
         _ if name.starts_with("large-") || name == "cluster-full" => 2,
         _ => 3,
     }
@@ -47,6 +52,10 @@ fn checks() -> impl Iterator<Item = &'static Row> {
     [
         CHECKS,
         abandoned::CHECKS,
+        failed_calls::CHECKS,
+        files::CHECKS,
+        host_values::CHECKS,
+        options::CHECKS,
         large::CHECKS,
         names::CHECKS,
         pollers::CHECKS,
@@ -109,6 +118,10 @@ pub fn run(name: &str) -> bool {
     let Some((_, program)) = PROGRAMS
         .iter()
         .chain(abandoned::PROGRAMS)
+        .chain(failed_calls::PROGRAMS)
+        .chain(files::PROGRAMS)
+        .chain(host_values::PROGRAMS)
+        .chain(options::PROGRAMS)
         .chain(large::PROGRAMS)
         .chain(names::PROGRAMS)
         .chain(space::PROGRAMS)

@@ -25,3 +25,15 @@ pub fn memory_limits() -> io::Result<()> {
     }
     Ok(())
 }
+
+pub fn chown_time() -> io::Result<()> {
+    let is_real = machine::role() == machine::Role::Native;
+    let file = tempfile::NamedTempFile::new_in(if is_real { env!("CARGO_TARGET_TMPDIR") } else { "." })?;
+    let ctime = || fs::fstat(&file).map(|stat| (stat.st_ctime, stat.st_ctime_nsec));
+    let before = ctime()?;
+    // Linux stamps files with a coarse clock.
+    crate::programs::c::sleep_ms(30);
+    fs::fchown(&file, None, None)?;
+    println!("changed: {}", ctime()? > before);
+    Ok(())
+}
