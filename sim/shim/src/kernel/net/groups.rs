@@ -2,7 +2,7 @@
 
 use super::{
     Net, Protocol, State,
-    address::{Address, is_multicast},
+    address::{Address, is_multicast, is_v4},
     ports::port_key,
 };
 
@@ -74,8 +74,8 @@ impl Net {
             let is_destination = socket.host == host && socket.protocol == Protocol::Datagram && socket.receives(to);
             let accepts_sender = socket.state == State::Fresh || socket.peer == from;
             let is_own = |membership: &Membership| membership.slot == *slot && subscribes_machine(membership);
-            let accepts_group =
-                !socket.only_own_groups || !is_multicast(to.ip) || self.groups.current().iter().any(is_own);
+            let is_v4_group = is_v4(to.ip) && is_multicast(to.ip);
+            let accepts_group = !socket.only_own_groups || !is_v4_group || self.groups.current().iter().any(is_own);
             reaches_machine && is_destination && accepts_sender && accepts_group
         })
     }
