@@ -56,6 +56,7 @@ const PROGRAMS: &[Row] = &[
     // These need the newest version of the kernel with every seed.
     ("net-early-times", files::early_times),
     ("net-memory-limits", files::memory_limits),
+    ("net-proc-flags", files::proc_flags),
     ("net-chown-time", files::chown_time),
     ("net-dropped-capabilities", processes::dropped_capabilities),
     ("net-timer-details", processes::timer_details),

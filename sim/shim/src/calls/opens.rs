@@ -50,11 +50,8 @@ fn open_permitted(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Res
         // No process has a terminal.
         return Err(ENXIO);
     }
-    if let Some(result) = net::proc_net::open(task, text) {
-        return result;
-    }
-    if let Some(result) = proc::open(task, path, text, flags) {
-        return result;
+    if let Some(result) = net::proc_net::open(task, text).or_else(|| proc::open(task, path, text, flags)) {
+        return result.inspect(|fd| proc::apply_open_flags(task, *fd, flags));
     }
 
     let before = path.stat(0).ok();

@@ -442,3 +442,19 @@ pub fn open_generated(write: impl FnOnce(&mut FileWriter) -> Result<()>) -> Resu
     }
     Ok(fd)
 }
+
+/// Reopens a generated file with the program's `flags` if they ask only for reading, because an in-memory file starts
+/// out writable. Chromium checks the access mode before it passes a descriptor to a child.
+pub fn apply_open_flags(task: &Task, fd: Fd, flags: u32) {
+    let is_writable = || real::status_flags(fd).is_ok_and(|status| status & O_ACCMODE == O_RDWR);
+    if !task.has_fix(Fix::ProcAccessMode) || flags & O_ACCMODE != O_RDONLY || !is_writable() {
+        return;
+    }
+    let mut link = [0; 48];
+    let link = real::format(&mut link, format_args!("{REAL_PROC}/thread-self/fd/{}", fd.0));
+    // Without a free descriptor, the program keeps the writable file.
+    if let Ok(read_only) = real::open(AT_FDCWD, link, flags & O_NONBLOCK, 0) {
+        let _ = real::dup3(read_only, fd, flags & O_CLOEXEC);
+        real::close(read_only);
+    }
+}

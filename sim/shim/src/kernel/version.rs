@@ -82,6 +82,8 @@ fixes! {
     DamageTimes => 4;
     /// A file with too many instructions to patch ends the run, instead of reaching the real CPU with the rest.
     PatchLimit => 4;
+    /// A generated file in `/proc` is read-only if the program opened it that way.
+    ProcAccessMode => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

@@ -37,3 +37,13 @@ pub fn chown_time() -> io::Result<()> {
     println!("changed: {}", ctime()? > before);
     Ok(())
 }
+
+pub fn proc_flags() -> io::Result<()> {
+    for path in ["/proc/self/status", "/proc/net/tcp"] {
+        for flags in [fs::OFlags::CLOEXEC, fs::OFlags::NONBLOCK] {
+            let file = fs::open(path, flags, fs::Mode::empty())?;
+            println!("{path}: {:?} {:?}", fs::fcntl_getfl(&file), rustix::io::fcntl_getfd(&file));
+        }
+    }
+    Ok(())
+}
