@@ -18,6 +18,7 @@ use core::ops::Range;
 use super::{
     limits,
     shared::{self, SlotTable},
+    stat,
 };
 use crate::{
     busy,
@@ -127,6 +128,7 @@ pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: 
     }
     if let Some(stat) = shared_file.filter(|stat| record::is_on_disk(task, stat)) {
         record::file_metadata(task, stat.st_ino).size = stat.st_size;
+        stat::pin_times(task, &stat);
         let mapping = Mapping { start, length, offset, inode: stat.st_ino, shadow: 0, watch_id: UNWATCHED, has_gap: 0 };
         let mapping = if is_writable { attach_shadow(task, mapping, Some(fd)) } else { Ok(mapping) };
         if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, Mapping::is_free)) {

@@ -87,13 +87,7 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     let off_disk = File { size: 0, modified_ns: off_disk_ns, changed_ns: off_disk_ns, errors: 0 };
     let times = if is_on_disk { task.files.get(real.st_ino).unwrap_or(off_disk) } else { off_disk };
 
-    // A file on the disk has zero times in the model until it changes. Its real mtime applies until then, because the
-    // harness set that when the machine started. A FIFO is the exception: each write gives it the real time.
-    let initial_ns = match real.st_mtime.ns() {
-        _ if real.is(S_IFIFO) => EPOCH_NS,
-        ns @ 1.. if task.outside.test.time_mapping(host).is_some() => ns,
-        ns => ns.max(EPOCH_NS),
-    };
+    let initial_ns = initial_time_ns(task, &real);
     let timestamp = |ns: u64| files::decode_timestamp(task, if ns == 0 { initial_ns } else { ns });
     let st_mtime = timestamp(times.modified_ns);
     let st_ctime = timestamp(times.changed_ns);
@@ -106,6 +100,32 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     let st_mode = if is_random_device { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
     let st_dev = if is_on_disk { DISK_DEVICE } else { OTHER_DEVICE };
     Stat { st_dev, st_mode, st_uid, st_gid, st_atime, st_mtime, st_ctime, ..normalize_layout(task, real) }
+}
+
+/// Returns the time of a file on the disk whose times in the model are zero, because it has not changed. That is its
+/// real mtime, which the harness set when the machine started. A FIFO is the exception: each write gives it the real
+/// time.
+fn initial_time_ns(task: &Task, real: &Stat) -> u64 {
+    match real.st_mtime.ns() {
+        _ if real.is(S_IFIFO) => EPOCH_NS,
+        ns @ 1.. if task.outside.test.time_mapping(task.kernel.schedule.host()).is_some() => ns,
+        ns => ns.max(EPOCH_NS),
+    }
+}
+
+/// Copies the times of an unchanged file on the disk into the model. Call this before the real kernel can stamp the
+/// file without a system call, as it does for a write through a mapping.
+pub fn pin_times(task: &mut Task, real: &Stat) {
+    if !task.has_fix(Fix::HostValues) {
+        return;
+    }
+    let initial_ns = initial_time_ns(task, real);
+    let file = record::file_metadata(task, real.st_ino);
+    for ns in [&mut file.modified_ns, &mut file.changed_ns] {
+        if *ns == 0 {
+            *ns = initial_ns;
+        }
+    }
 }
 
 /// Converts the real `stat` of an open descriptor into the one that programs see.

@@ -8,7 +8,10 @@ pub mod host_values;
 
 use core::ffi::CStr;
 
-use super::{net::control, note_isolation_error, overlays, permissions, users::EFFECTIVE, writes::partial_result};
+use super::{
+    directories::last_component, net::control, note_isolation_error, overlays, permissions, users::EFFECTIVE,
+    writes::partial_result,
+};
 use crate::prelude::*;
 
 /// Forwards a call on a Unix socket that cannot block, and wakes the machine's waiting threads, because the call may
@@ -70,6 +73,19 @@ pub fn forward_without_blocking(task: &mut Task, fd: Fd, timeout_option: u32) ->
 /// Stats the file that the program's `sockaddr_un` names. Returns `None` for an abstract or empty address, for another
 /// address family, and for a missing file.
 fn stat_socket_path(sockaddr: Bytes) -> Option<Stat> {
+    real::stat(AT_FDCWD, CStr::from_bytes_until_nul(&socket_path(sockaddr)?).ok()?, 0).ok()
+}
+
+/// Stats the directory that contains the file that the program's `sockaddr_un` names.
+fn stat_socket_directory(sockaddr: Bytes) -> Option<Stat> {
+    let mut path = socket_path(sockaddr)?;
+    let name_start = last_component(real::until_nul(&path)).start;
+    path[name_start..name_start + 2].copy_from_slice(b".\0");
+    real::stat(AT_FDCWD, CStr::from_bytes_until_nul(&path).ok()?, 0).ok()
+}
+
+/// Returns the NUL-padded path in the program's `sockaddr_un`, if it has one.
+fn socket_path(sockaddr: Bytes) -> Option<[u8; SockaddrUn::BYTES]> {
     let mut address = SockaddrUn::ZERO;
     sockaddr.at.read(&mut address.bytes_mut()[..sockaddr.length.min(SockaddrUn::BYTES)]).ok()?;
     if address.sun_family != AF_UNIX || address.sun_path[0] == 0 {
@@ -78,7 +94,7 @@ fn stat_socket_path(sockaddr: Bytes) -> Option<Stat> {
     // The path may fill its whole field without a NUL, so copy it to a larger buffer.
     let mut path = [0; SockaddrUn::BYTES];
     path[..address.sun_path.len()].copy_from_slice(&address.sun_path);
-    real::stat(AT_FDCWD, CStr::from_bytes_until_nul(&path).ok()?, 0).ok()
+    Some(path)
 }
 
 /// Fails with `ECONNREFUSED` if `sockaddr` names a Unix socket that belongs to the host. The real kernel would connect
@@ -103,6 +119,15 @@ pub fn bind(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
     if let Some(stat) = stat_socket_path(sockaddr) {
         permissions::take_ownership(task, &stat);
         overlays::touch(task, || Ok(stat));
+        if task.has_fix(Fix::HostValues)
+            && let Some(directory) = stat_socket_directory(sockaddr)
+        {
+            overlays::touch(task, || Ok(directory));
+            if record::is_on_disk(task, &stat) {
+                record::touch(task, stat.st_ino, Changed::Contents);
+                record::touch(task, directory.st_ino, Changed::Contents);
+            }
+        }
     }
     Ok(())
 }

@@ -2,7 +2,10 @@
 
 use std::{
     fs::{self, File},
-    io, ptr,
+    io,
+    os::unix::net::UnixListener,
+    ptr,
+    time::SystemTime,
 };
 
 use machine::{
@@ -20,10 +23,16 @@ use crate::net::Stage;
 pub const CHECKS: &[Row] = &[
     ("disk-names", syncs_name_each_file),
     ("disk-damage", damage_keeps_the_mtime),
+    ("disk-times", real_stamps_stay_hidden),
     ("disk-statx", statx_agrees_with_stat),
 ];
-pub const PROGRAMS: &[Program] =
-    &[("files-create", create), ("files-exchange", exchange), ("files-mtime", mtime), ("files-statx", statx)];
+pub const PROGRAMS: &[Program] = &[
+    ("files-create", create),
+    ("files-exchange", exchange),
+    ("files-mtime", mtime),
+    ("files-stamps", stamps),
+    ("files-statx", statx),
+];
 
 fn create() -> io::Result<()> {
     fs::write("one", "1")?;
@@ -86,6 +95,28 @@ fn damage_keeps_the_mtime(stage: &mut Stage, [host, _]: [HostId; 2]) {
 
 fn mtime() -> io::Result<()> {
     println!("{:?}", fs::metadata("one")?.modified()?);
+    Ok(())
+}
+
+fn real_stamps_stay_hidden(stage: &mut Stage, [host, _]: [HostId; 2]) {
+    stage.run(host, "files-create");
+    stage.cluster.lose_power(host, DiskModel::Posix).expect("the disk can be laid out");
+    stage.cluster.power_on(host);
+    assert_eq!(stage.run(host, "files-stamps"), "");
+}
+
+/// Makes the real kernel stamp some files, and prints those that show the host's date, which is years ahead.
+#[allow(unsafe_code, reason = "mapping memory is unsafe")]
+fn stamps() -> io::Result<()> {
+    UnixListener::bind("socket")?;
+    let file = File::options().read(true).write(true).open("one")?;
+    // SAFETY: the kernel chooses the address, and the file has this byte.
+    unsafe { mm::mmap(ptr::null_mut(), 1, ProtFlags::WRITE, MapFlags::SHARED, file, 0)?.cast::<u8>().write(0) };
+    for path in ["socket", ".", "one"] {
+        if fs::metadata(path)?.modified()? > SystemTime::now() {
+            println!("{path}");
+        }
+    }
     Ok(())
 }
 

@@ -131,7 +131,7 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
 }
 
 /// Validates an integer or boolean socket option by Linux's rules, and stores it in the socket. Fails with
-/// `ENOPROTOOPT` for an unknown option. Older kernel versions drop an option that does not fit into [`Socket::options`].
+/// `ENOPROTOOPT` for an unknown option. Older kernel versions drop an option that doesn't fit in [`Socket::options`].
 fn store_integer_option(task: &mut Task, socket: NetSocket, name: OptionName, value: i32) -> Result<()> {
     /// The size to which Linux raises a smaller `SO_SNDBUF`.
     const SEND_BUFFER_BYTES_MIN: i32 = 4608;
