@@ -62,11 +62,11 @@ pub const TCP_CLOSE_WAIT: u8 = 8;
 pub const TCP_LAST_ACK: u8 = 9;
 /// The TCP state of a listening socket.
 pub const TCP_LISTEN: u8 = 10;
-/// The UDP option that collects several writes into one datagram. The shim only stores its value.
+/// The UDP option that collects several writes into one datagram.
 pub const UDP_CORK: u32 = 1;
-/// The UDP option that splits a write into datagrams of a given size. The shim only stores its value.
+/// The UDP option that splits a write into datagrams of a given size.
 pub const UDP_SEGMENT: u32 = 103;
-/// The UDP option that merges received datagrams. The shim only stores its value.
+/// The UDP option that allows the kernel to merge received datagrams. The simulated one never does.
 pub const UDP_GRO: u32 = 104;
 
 /// The number of nanoseconds in a second.
@@ -145,6 +145,10 @@ structures! {
     struct Sembuf { sem_num, sem_op, sem_flg: u16; }
     /// `struct robust_list_head`: the start of the list of robust mutexes that a thread holds.
     struct RobustListHead { list: Ptr<RobustListHead>; futex_offset, list_op_pending: usize; }
+    /// `struct __user_cap_header_struct`: the format of a `capget` or `capset` call, and the thread that it is about.
+    struct CapHeader { version: u32; pid: i32; }
+    /// `struct __user_cap_data_struct`: 32 bits of each of a thread's capability sets.
+    struct CapData { effective, permitted, inheritable: u32; }
     /// `struct clone_args`: the parameters of `clone3`.
     struct CloneArgs {
         flags, pidfd: u64; child_tid, parent_tid: Ptr<u32>; exit_signal: u64; stack, stack_size, tls: usize;
@@ -178,6 +182,8 @@ structures! {
     }
     /// `struct mmsghdr`: one message of `sendmmsg` or `recvmmsg`, and the number of bytes transferred.
     struct Mmsghdr { msg_hdr: Msghdr; msg_len, __pad0: u32; }
+    /// `struct cmsghdr`: the header of a control message.
+    struct Cmsghdr { cmsg_len: usize; cmsg_level, cmsg_type: u32; }
     /// An `SCM_RIGHTS` control message (`struct cmsghdr`) that passes exactly one file descriptor.
     struct ScmRights { cmsg_len: usize; cmsg_level, cmsg_type, fd, __pad0: i32; }
     struct SockaddrIn { sin_family: u16; sin_port: [u8; 2]; sin_addr: [u8; 4]; __pad: [u8; 8]; }

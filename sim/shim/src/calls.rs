@@ -63,9 +63,11 @@ macro_rules! calls {
 
 pub mod aio;
 mod attributes;
+mod capabilities;
 mod children;
 mod descriptors;
 mod directories;
+mod event_reads;
 mod failures;
 mod file_copies;
 mod files;

@@ -127,9 +127,22 @@ fn take_siginfo(task: &mut Task, signal: u32) -> Siginfo {
         task.schedule().take_notice(bit(signal)).map(Siginfo::from)
     } else {
         queue_in_real_kernel(task, bit(signal));
-        real::take_signal(bit(signal)).ok()
+        real::take_signal(bit(signal)).ok().map(|info| simulate_siginfo(task, info))
     };
     info.unwrap_or(Siginfo { si_signo: signal, ..Plain::ZERO })
+}
+
+/// Converts a `siginfo` that the real kernel dequeued into the one that the program sees.
+pub fn simulate_siginfo(task: &mut Task, mut info: Siginfo) -> Siginfo {
+    if info.si_signo == SIGCHLD && info.si_code > 0 && task.has_fix(Fix::HostValues) {
+        // These fields hold the child's real CPU time.
+        info.rest = Plain::ZERO;
+    }
+    if info.si_code == SI_TIMER && task.has_fix(Fix::TimerDetails) {
+        let [timer, _] = info.details;
+        info.details = [timer, task.schedule().take_overruns(timer)];
+    }
+    info
 }
 
 /// Dequeues a pending signal that is both in `set` and one of the [`FAULT_SIGNALS`], such as a `SIGSEGV` sent with
@@ -229,14 +242,14 @@ pub fn with_mask(task: &mut Task, mask: Ptr<u64>, wait: impl FnOnce(&mut Task) -
 
 /// Sends one simulated `SIGPIPE` to the running thread, which wrote to a pipe or socket whose other end is closed.
 pub fn raise_sigpipe(task: &mut Task) {
+    let sender = if task.has_fix(Fix::SignalDetails) { task.process().pid } else { task.thread().tid };
     let schedule = task.schedule();
     let process = schedule.process();
     let thread = schedule.holder;
-    let tid = schedule.running().tid;
     // The real kernel may also have sent one. Discard it, to avoid a duplicate.
     while real::take_signal(bit(SIGPIPE)).is_ok() {}
     schedule.running().pending &= !bit(SIGPIPE);
-    schedule.notify(Notice { process, thread, signal: SIGPIPE, details: [tid, 0], ..Notice::NONE });
+    schedule.notify(Notice { process, thread, signal: SIGPIPE, details: [sender, 0], ..Notice::NONE });
 }
 
 /// Terminates the running process with a fatal signal, both in the model and in the real kernel.

@@ -18,6 +18,7 @@ use core::ops::Range;
 use super::{
     limits,
     shared::{self, SlotTable},
+    stat,
 };
 use crate::{
     busy,
@@ -128,6 +129,7 @@ pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: 
     if let Some(stat) = shared_file.filter(|stat| record::is_on_disk(task, stat)) {
         record::file_metadata(task, stat.st_ino).size = stat.st_size;
         written::note_mapping(task, fd, &stat);
+        stat::pin_times(task, &stat);
         let mapping = Mapping { start, length, offset, inode: stat.st_ino, shadow: 0, watch_id: UNWATCHED, has_gap: 0 };
         let mapping = if is_writable { attach_shadow(task, mapping, Some(fd)) } else { Ok(mapping) };
         if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, Mapping::is_free)) {
@@ -313,8 +315,13 @@ fn record_changed_pages(task: &mut Task, mapping: Mapping) {
 
 /// Forwards `madvise`. Some kinds of advice drop page table entries or punch a hole, which would hide a change. So any
 /// mapped file pages in the range are first marked for comparison with their shadow copy.
-pub fn madvise(task: &mut Task, range: Bytes) -> Result {
+pub fn madvise(task: &mut Task, range: Bytes, advice: u32) -> Result {
     note_changes_in_memory_range(task, range);
+    if advice == MADV_FREE && task.has_fix(Fix::HostValues) {
+        // The host would zero the pages whenever it runs short of memory.
+        // SAFETY: `MADV_COLD` does not change the contents of memory.
+        return unsafe { sys!(__NR_madvise, range.at, range.length, MADV_COLD) };
+    }
     task.forward()
 }
 
@@ -330,11 +337,32 @@ fn note_changes_in_memory_range(task: &mut Task, range: Bytes) {
     }
 }
 
-/// Records an `MS_SYNC` as a sync of the corresponding range of the file. Only the first mapping of the simulated disk
-/// that overlaps `range` is synced. No real call is made.
+/// Returns the first file on the simulated disk that `msync` would sync for a range of memory.
+pub fn first_synced_inode(task: &Task, range: Bytes) -> Option<u64> {
+    let is_valid = range.length > 0 && range.at.address().is_multiple_of(PAGE_SIZE);
+    lowest_mapping(task, range).filter(|_| is_valid).map(|mapping| mapping.inode)
+}
+
+/// Returns the shared mapping of the simulated disk that has the lowest address among those that overlap `range`.
+fn lowest_mapping(task: &Task, range: Bytes) -> Option<Mapping> {
+    let overlapping = task.local.mappings.iter().filter(|mapping| mapping.overlaps(range));
+    overlapping.min_by_key(|mapping| mapping.start.address()).copied()
+}
+
+/// Records an `MS_SYNC` as a sync of the corresponding range of each mapped file. No real sync is made.
 pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {
     if !range.at.address().is_multiple_of(PAGE_SIZE) {
         return Err(EINVAL);
+    }
+    if task.has_fix(Fix::MsyncRanges) {
+        if flags & MS_SYNC != 0 {
+            if flags & MS_ASYNC != 0 {
+                return Err(EINVAL);
+            }
+            sync_mappings(task, range)?;
+        }
+        // SAFETY: with `MS_ASYNC`, the call only checks that the whole range is mapped.
+        return unsafe { sys!(__NR_msync, range.at, range.length, MS_ASYNC) }.map(drop);
     }
     if flags & MS_SYNC != 0
         && let Some(&mapping) = task.local.mappings.iter().find(|mapping| mapping.overlaps(range))
@@ -345,6 +373,23 @@ pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_A
         record::apply_disk_faults(task, mapping.inode, Affected::Sync)?;
         let end = start + range.length.next_multiple_of(PAGE_SIZE);
         record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
+    }
+    Ok(())
+}
+
+/// Syncs the file pages that are mapped in a range of memory, in the order of their addresses.
+fn sync_mappings(task: &mut Task, mut range: Bytes) -> Result<()> {
+    while range.length > 0
+        && let Some(mapping) = lowest_mapping(task, range)
+    {
+        let address = range.at.address();
+        let start = mapping.clamped_file_offset(address);
+        let end = mapping.clamped_file_offset(address.saturating_add(range.length)).next_multiple_of(PAGE_SIZE);
+        let has_work = true;
+        record::wait_for_sync(task, has_work);
+        record::apply_disk_faults(task, mapping.inode, Affected::Sync)?;
+        record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
+        (_, range) = range.split(mapping.start.address() + mapping.length - address);
     }
     Ok(())
 }

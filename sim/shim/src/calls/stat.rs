@@ -5,7 +5,7 @@
 
 use super::{files, overlays, permissions, proc, space};
 use crate::{
-    kernel::{EPOCH_NS, File},
+    kernel::{EPOCH_NS, File, outside::REAL_INODE_FLAG},
     prelude::*,
 };
 
@@ -24,10 +24,13 @@ pub const fn makedev(major: u32, minor: u32) -> u64 {
 /// inode. All others are numbered in the order in which programs first encounter them.
 pub fn visible_device_and_inode(task: &mut Task, device: u64, inode: u64) -> (u64, u64) {
     if device == task.kernel.settings.disk {
-        (DISK_DEVICE, inode)
-    } else {
-        (OTHER_DEVICE, task.outside.inode(device, inode))
+        return (DISK_DEVICE, inode);
     }
+    let visible = task.outside.inode(device, inode);
+    if visible & REAL_INODE_FLAG != 0 && task.has_fix(Fix::HostValues) {
+        return (OTHER_DEVICE, task.nameless.overflow_inode(device, inode));
+    }
+    (OTHER_DEVICE, visible)
 }
 
 /// Returns whether a file outside the simulated disk is a pipe, a socket, or a file without links such as a memfd. The
@@ -84,13 +87,7 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     let off_disk = File { size: 0, modified_ns: off_disk_ns, changed_ns: off_disk_ns, errors: 0 };
     let times = if is_on_disk { task.files.get(real.st_ino).unwrap_or(off_disk) } else { off_disk };
 
-    // A file on the disk has zero times in the model until it changes. Its real mtime applies until then, because the
-    // harness set that when the machine started. A FIFO is the exception: each write gives it the real time.
-    let initial_ns = match real.st_mtime.ns() {
-        _ if real.is(S_IFIFO) => EPOCH_NS,
-        ns @ 1.. if task.outside.test.time_mapping(host).is_some() => ns,
-        ns => ns.max(EPOCH_NS),
-    };
+    let initial_ns = initial_time_ns(task, &real);
     let timestamp = |ns: u64| files::decode_timestamp(task, if ns == 0 { initial_ns } else { ns });
     let st_mtime = timestamp(times.modified_ns);
     let st_ctime = timestamp(times.changed_ns);
@@ -103,6 +100,32 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     let st_mode = if is_random_device { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
     let st_dev = if is_on_disk { DISK_DEVICE } else { OTHER_DEVICE };
     Stat { st_dev, st_mode, st_uid, st_gid, st_atime, st_mtime, st_ctime, ..normalize_layout(task, real) }
+}
+
+/// Returns the time of a file on the disk whose times in the model are zero, because it has not changed. That is its
+/// real mtime, which the harness set when the machine started. A FIFO is the exception: each write gives it the real
+/// time.
+fn initial_time_ns(task: &Task, real: &Stat) -> u64 {
+    match real.st_mtime.ns() {
+        _ if real.is(S_IFIFO) => EPOCH_NS,
+        ns @ 1.. if task.outside.test.time_mapping(task.kernel.schedule.host()).is_some() => ns,
+        ns => ns.max(EPOCH_NS),
+    }
+}
+
+/// Copies the times of an unchanged file on the disk into the model. Call this before the real kernel can stamp the
+/// file without a system call, as it does for a write through a mapping.
+pub fn pin_times(task: &mut Task, real: &Stat) {
+    if !task.has_fix(Fix::HostValues) {
+        return;
+    }
+    let initial_ns = initial_time_ns(task, real);
+    let file = record::file_metadata(task, real.st_ino);
+    for ns in [&mut file.modified_ns, &mut file.changed_ns] {
+        if *ns == 0 {
+            *ns = initial_ns;
+        }
+    }
 }
 
 /// Converts the real `stat` of an open descriptor into the one that programs see.
@@ -149,12 +172,17 @@ pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Re
     }
 
     call_log::note_time_seen(task, path, &real);
+    out.store(simulate_stat_at(task, path, flags, real))
+}
+
+/// Converts the real result of `newfstatat` or `statx` with these arguments into the one that programs see.
+fn simulate_stat_at(task: &mut Task, path: Path, flags: u32, real: Stat) -> Stat {
     let mut stat = if flags & AT_EMPTY_PATH != 0 { simulate_fstat(task, real) } else { simulate_stat(task, real) };
     if real.is(S_IFREG) && !record::is_on_disk(task, &real) && is_installed_python_module(path) {
         let whole_seconds_ns = real.st_mtime.ns() / SECOND_NS * SECOND_NS;
         stat.st_mtime = Timespec::from_ns(whole_seconds_ns);
     }
-    out.store(stat)
+    stat
 }
 
 /// Returns whether `path` names a `.py` file in a Python library directory. `stat` reports the real mtime of such a
@@ -187,8 +215,17 @@ pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>
         real = out.load()?;
     }
 
-    call_log::note_time_seen(task, path, &stat_from_statx(&real));
-    let stat = simulate_stat(task, stat_from_statx(&real));
+    let real_stat = stat_from_statx(&real);
+    call_log::note_time_seen(task, path, &real_stat);
+    let stat = if task.has_fix(Fix::FileDetails) {
+        simulate_stat_at(task, path, flags, real_stat)
+    } else {
+        simulate_stat(task, real_stat)
+    };
+    if stat.st_rdev != 0 {
+        // The file only pretends to be a device.
+        real.stx_rdev_major = stat.st_rdev as u32 >> 8;
+    }
     out.store(Statx {
         stx_mask: STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID,
         stx_ino: stat.st_ino,

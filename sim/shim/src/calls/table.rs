@@ -57,7 +57,7 @@ calls! {
         __NR_setsid => forward, Full;
         __NR_setpgid => forward, Full;
         __NR_pidfd_open => proc::forward, Full;
-        __NR_kcmp => proc::forward, Full;
+        __NR_kcmp => system::kcmp, Partly("different objects have no order");
         __NR_personality => forward, Full;
         __NR_membarrier => forward, Full;
         __NR_semget => forward, Full;
@@ -82,7 +82,7 @@ calls! {
         __NR_sched_getscheduler => ignore, Partly("the seed alone orders threads");
         __NR_sched_get_priority_max => forward, Full;
         __NR_sched_get_priority_min => forward, Full;
-        __NR_sched_rr_get_interval => forward, Full;
+        __NR_sched_rr_get_interval => system::sched_rr_get_interval, Partly("the interval is fixed");
         __NR_sched_setaffinity => ignore, Partly("the seed alone orders threads");
         __NR_sched_setscheduler => ignore, Partly("the seed alone orders threads");
         __NR_sched_setparam => ignore, Partly("the seed alone orders threads");
@@ -121,8 +121,8 @@ calls! {
         __NR_readlinkat => permissions::readlinkat, Full;
         __NR_statfs => statfs::statfs, Partly("the sizes are fixed");
         __NR_umask => forward, Full;
-        __NR_capget => forward, Partly("capabilities have no effect");
-        __NR_capset => forward, Partly("capabilities have no effect");
+        __NR_capget => capabilities::capget, Partly("no `CAP_CHECKPOINT_RESTORE`; all users have the others");
+        __NR_capset => capabilities::capset, Partly("most permission checks look only at the user");
 
         // Signals.
         __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, signal 63 and single steps"), Fast;
@@ -278,15 +278,15 @@ calls! {
         __NR_shutdown => sockets::shutdown, Full;
         __NR_getsockname => sockets::getsockname, Full;
         __NR_getpeername => sockets::getpeername, Full;
-        __NR_setsockopt => sockets::setsockopt, Partly("most options of TCP and UDP are only stored"), Fast;
+        __NR_setsockopt => sockets::setsockopt, Partly("rare options fail, and hints have no effect"), Fast;
         __NR_getsockopt => sockets::getsockopt, Full, Fast, Query;
-        __NR_sendto => sockets::sendto, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
-        __NR_sendmsg => sockets::sendmsg, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
-        __NR_sendmmsg => sockets::sendmmsg, Partly("no urgent bytes; `MSG_MORE` has no effect");
+        __NR_sendto => sockets::sendto, Partly("no `MSG_FASTOPEN` or `MSG_ZEROCOPY`"), Fast;
+        __NR_sendmsg => sockets::sendmsg, Partly("no `MSG_FASTOPEN` or `MSG_ZEROCOPY`"), Fast;
+        __NR_sendmmsg => sockets::sendmmsg, Partly("no `MSG_FASTOPEN` or `MSG_ZEROCOPY`");
         __NR_recvfrom => sockets::recvfrom, Full, Fast;
         __NR_recvmsg => sockets::recvmsg, Full, Fast;
         __NR_recvmmsg => sockets::recvmmsg, Full;
-        __NR_socketpair => permissions::socketpair, Full;
+        __NR_socketpair => sockets::socketpair, Full;
     }
 
     refused {

@@ -4,9 +4,14 @@
 //! make non-blocking calls, and wait in the model between attempts. They also keep programs from reaching the host's
 //! own sockets.
 
+pub mod host_values;
+
 use core::ffi::CStr;
 
-use super::{note_isolation_error, overlays, permissions, users::EFFECTIVE, writes::partial_result};
+use super::{
+    directories::last_component, net::control, note_isolation_error, overlays, permissions, users::EFFECTIVE,
+    writes::partial_result,
+};
 use crate::prelude::*;
 
 /// Forwards a call on a Unix socket that cannot block, and wakes the machine's waiting threads, because the call may
@@ -68,6 +73,19 @@ pub fn forward_without_blocking(task: &mut Task, fd: Fd, timeout_option: u32) ->
 /// Stats the file that the program's `sockaddr_un` names. Returns `None` for an abstract or empty address, for another
 /// address family, and for a missing file.
 fn stat_socket_path(sockaddr: Bytes) -> Option<Stat> {
+    real::stat(AT_FDCWD, CStr::from_bytes_until_nul(&socket_path(sockaddr)?).ok()?, 0).ok()
+}
+
+/// Stats the directory that contains the file that the program's `sockaddr_un` names.
+fn stat_socket_directory(sockaddr: Bytes) -> Option<Stat> {
+    let mut path = socket_path(sockaddr)?;
+    let name_start = last_component(real::until_nul(&path)).start;
+    path[name_start..name_start + 2].copy_from_slice(b".\0");
+    real::stat(AT_FDCWD, CStr::from_bytes_until_nul(&path).ok()?, 0).ok()
+}
+
+/// Returns the NUL-padded path in the program's `sockaddr_un`, if it has one.
+fn socket_path(sockaddr: Bytes) -> Option<[u8; SockaddrUn::BYTES]> {
     let mut address = SockaddrUn::ZERO;
     sockaddr.at.read(&mut address.bytes_mut()[..sockaddr.length.min(SockaddrUn::BYTES)]).ok()?;
     if address.sun_family != AF_UNIX || address.sun_path[0] == 0 {
@@ -76,7 +94,7 @@ fn stat_socket_path(sockaddr: Bytes) -> Option<Stat> {
     // The path may fill its whole field without a NUL, so copy it to a larger buffer.
     let mut path = [0; SockaddrUn::BYTES];
     path[..address.sun_path.len()].copy_from_slice(&address.sun_path);
-    real::stat(AT_FDCWD, CStr::from_bytes_until_nul(&path).ok()?, 0).ok()
+    Some(path)
 }
 
 /// Fails with `ECONNREFUSED` if `sockaddr` names a Unix socket that belongs to the host. The real kernel would connect
@@ -93,11 +111,23 @@ fn refuse_host_socket(task: &mut Task, sockaddr: Bytes) -> Result<()> {
 }
 
 /// Forwards `bind` on a Unix socket. If that creates a socket file, the file gets a simulated owner and mtime.
-pub fn bind(task: &mut Task, sockaddr: Bytes) -> Result<()> {
+pub fn bind(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
+    if task.has_fix(Fix::HostValues) && sockaddr.length == u16::BYTES && sockaddr.at.cast().load() == Ok(AF_UNIX) {
+        return host_values::autobind(task, fd);
+    }
     task.forward()?;
     if let Some(stat) = stat_socket_path(sockaddr) {
         permissions::take_ownership(task, &stat);
         overlays::touch(task, || Ok(stat));
+        if task.has_fix(Fix::HostValues)
+            && let Some(directory) = stat_socket_directory(sockaddr)
+        {
+            overlays::touch(task, || Ok(directory));
+            if record::is_on_disk(task, &stat) {
+                record::touch(task, stat.st_ino, Changed::Contents);
+                record::touch(task, directory.st_ino, Changed::Contents);
+            }
+        }
     }
     Ok(())
 }
@@ -105,13 +135,27 @@ pub fn bind(task: &mut Task, sockaddr: Bytes) -> Result<()> {
 /// Implements `connect` on a Unix socket. Connections to the host's sockets are refused.
 pub fn connect(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
     refuse_host_socket(task, sockaddr)?;
+    if host_values::passes_credentials(task, fd) {
+        host_values::autobind(task, fd)?;
+    }
     forward_without_blocking(task, fd, SO_SNDTIMEO).map(drop)
+}
+
+/// Forwards `setsockopt` on a Unix socket.
+pub fn setsockopt(task: &mut Task, fd: Fd, level: u32, option: u32) -> Result<()> {
+    host_values::check_option(task, fd, (level, option))?;
+    if (level, option) == (SOL_SOCKET, SO_PASSCRED) && task.has_fix(Fix::HostValues) {
+        task.outside.passes_credentials = true;
+    }
+    forward_and_wake(task)
 }
 
 /// Forwards `getsockopt` on a Unix socket. For `SO_PEERCRED`, it substitutes the peer's simulated user and group, which
 /// the real kernel does not know.
-pub fn getsockopt(task: &mut Task, level: u32, option: u32, out: OutBuffer) -> Result<()> {
+pub fn getsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, out: OutBuffer) -> Result<()> {
+    host_values::check_option(task, fd, (level, option))?;
     forward_and_wake(task)?;
+    host_values::rewrite_option(task, fd, (level, option), out)?;
     if level == SOL_SOCKET && option == SO_PEERCRED && out.length.load()? as usize == Ucred::BYTES {
         let Ucred { pid, .. } = out.at.cast().load()?;
         if let Some(process) = task.schedule().process_of(pid) {
@@ -141,10 +185,38 @@ pub fn recvfrom(task: &mut Task, fd: Fd, buffer: Bytes, flags: u32, sender: OutB
     }
 }
 
-/// Implements `recvmsg` on a Unix socket. `MSG_WAITALL` is ignored.
+/// Implements `recvmsg` on a Unix socket. On a stream socket, it emulates `MSG_WAITALL` by receiving repeatedly.
 pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Result {
     let real_flags = flags & !MSG_WAITALL | MSG_DONTWAIT;
-    retry_while_blocked(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, real_flags))
+    let request = message.load();
+    let mut total = retry_while_blocked(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, real_flags))?;
+
+    let waits_for_all = flags & (MSG_WAITALL | MSG_PEEK | MSG_OOB) == MSG_WAITALL && task.has_fix(Fix::WaitAll);
+    if waits_for_all && total > 0 && real::getsockopt(fd, SO_TYPE) == Ok(SOCK_STREAM) {
+        let request = request?;
+        let buffers = Buffers::new(request.msg_iov, request.msg_iovlen)?;
+        while total < buffers.length() && !carried_descriptors(message.load()?) {
+            let unfilled = buffers.part_from(total);
+            // SAFETY: the call only reads this one `iovec`, which outlives it.
+            let mut next = Msghdr { msg_iov: unsafe { lend(&unfilled) }, msg_iovlen: 1, ..request };
+            let attempt = |_: &mut Task| real::recvmsg(fd, &mut next, real_flags);
+            let Ok(count @ 1..) = retry_while_blocked(task, fd, flags, SO_RCVTIMEO, attempt) else { break };
+            total += count;
+            message.store(Msghdr { msg_iov: request.msg_iov, msg_iovlen: request.msg_iovlen, ..next })?;
+        }
+    }
+    host_values::rewrite_control_messages(task, message.load()?.msg_control)?;
+    Ok(total)
+}
+
+/// Returns whether a received message came with descriptors, or may have. Linux ends even a `MSG_WAITALL` read there.
+fn carried_descriptors(message: Msghdr) -> bool {
+    let mut has_rights = false;
+    let _ = control::for_each_message(message.msg_control, |name, _| {
+        has_rights |= name == (SOL_SOCKET, SCM_RIGHTS);
+        Ok(())
+    });
+    has_rights || message.msg_flags & MSG_CTRUNC != 0
 }
 
 /// Implements `read` and `readv` on a Unix socket.
@@ -158,6 +230,9 @@ pub fn read(task: &mut Task, fd: Fd, buffers: Buffers) -> Result {
 /// A stream socket may accept only part of the data at first. A blocking call then sends the rest without the header.
 pub fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, header: Msghdr) -> Result {
     refuse_host_socket(task, Bytes { at: header.msg_name, length: header.msg_namelen as usize })?;
+    if host_values::passes_credentials(task, fd) && real::getsockopt(fd, SO_TYPE) != Ok(SOCK_STREAM) {
+        host_values::autobind(task, fd)?;
+    }
     if header.msg_control.length > 0 {
         // The message may pass an epoll instance to a process on any machine. The scheduler can then no longer tell
         // which descriptors a thread polls.

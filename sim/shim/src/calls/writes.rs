@@ -35,7 +35,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
     if let Some(socket) = net::find(task, fd)
         && offset.is_none()
     {
-        return net::send(task, socket, buffers, 0, Bytes::ZERO)
+        return net::send(task, socket, buffers, 0, Msghdr::ZERO)
             .inspect(|count| written::note_sent(task, buffers, *count));
     }
 
@@ -114,6 +114,7 @@ fn write_regular_file(
     if count == 0 {
         return Ok(0);
     }
+    space::count_written(task, count as u64);
     if !is_on_disk {
         overlays::touch(task, || Ok(*stat));
         return Ok(count);

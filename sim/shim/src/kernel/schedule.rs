@@ -156,6 +156,8 @@ pub struct Schedule {
     /// The settings and the shared state of the jump counter.
     #[doc(hidden)]
     pub counter: Counter,
+    /// For each POSIX timer, the number of further expirations that its last delivered signal stood for.
+    pub(crate) timer_overruns: [u32; ALARMS],
     /// For each thread slot, the number of *idle* spins since the thread's last system call. In a spin, a busy-waiting
     /// thread lets others run. A spin is idle if no thread made a call since the previous spin of any thread.
     pub(crate) idle_spins: [u32; THREADS],
@@ -204,6 +206,7 @@ impl Schedule {
             thread_cpu_ns: [0; THREADS],
             process_cpu_ns: [0; PROCESSES],
             counter: Counter::OFF,
+            timer_overruns: [0; ALARMS],
             idle_spins: [0; THREADS],
             version: super::version::FIRST,
         }

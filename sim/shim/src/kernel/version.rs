@@ -58,6 +58,34 @@ fixes! {
     JumpCounter => 4;
     /// In a cluster, each source of variation has its own seed, and each thread, link and file its own random stream.
     SeparateStreams => 4;
+    /// A thread can start threads and processes after it dropped its capabilities.
+    ReservedCapability => 4;
+    /// An injected failure has the effects that it has on Linux, and hits only calls that can fail that way.
+    RealisticFailures => 4;
+    /// A socket option or control message works as on Linux, or is refused, unless it is only a hint.
+    SocketOptions => 4;
+    /// TCP supports `MSG_OOB`.
+    UrgentData => 4;
+    /// Cookies, automatic socket names, the CPU time of children and similar values do not come from the host.
+    HostValues => 4;
+    /// The harness measures the used space after a fixed amount of writes, even if no simulated time passes.
+    SpaceChecks => 4;
+    /// `MSG_WAITALL` works with several buffers, and with `recvmsg` on Unix sockets.
+    WaitAll => 4;
+    /// `F_DUPFD` duplicates a timerfd, and a POSIX timer counts the overruns of each signal separately.
+    TimerDetails => 4;
+    /// `SIGPIPE` names the process as its sender. `fork` keeps `SA_NOCLDSTOP`, and `execve` clears it.
+    SignalDetails => 4;
+    /// `msync` syncs exactly the mapped pages in its range, in all mappings.
+    MsyncRanges => 4;
+    /// `chown` sets the ctime, `statx` agrees with `stat`, and events follow `RENAME_EXCHANGE`.
+    FileDetails => 4;
+    /// A damaged file gets its timestamps from the simulated date, and never from the host's clock.
+    DamageTimes => 4;
+    /// A file with too many instructions to patch ends the run, instead of reaching the real CPU with the rest.
+    PatchLimit => 4;
+    /// A generated file in `/proc` is read-only if the program opened it that way.
+    ProcAccessMode => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
