@@ -6,6 +6,7 @@
 //! for. This module also makes new threads start late, and futex waits return spuriously.
 
 use crate::{
+    counter,
     kernel::{
         delays::{Deadline, wait_call_number},
         random::Random,
@@ -13,7 +14,7 @@ use crate::{
         trace::mix,
     },
     prelude::*,
-    stalls,
+    python_gil, stalls,
 };
 
 /// Other threads are stalled past the deadline of a timed wait only if that wait is at least this long. Language
@@ -56,6 +57,11 @@ pub fn on_timed_wait(task: &mut Task, until_ns: u64) {
     let current = task.delays.deadline;
     let is_current_in_use = current.has_stalled && now_ns < current.until_ns;
     if !(WAIT_NS_MIN..=task.delays.longest_ns).contains(&wait_ns) || is_current_in_use || !stalls::are_enabled(task) {
+        return;
+    }
+
+    // The jump counter takes Python's interpreter lock from a thread without such a long stall, which would hide races.
+    if counter::copy::is_counting() && python_gil::is_waiting(task) {
         return;
     }
 

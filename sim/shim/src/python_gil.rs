@@ -33,17 +33,39 @@ pub fn should_switch(task: &Task, hit_seed: u64) -> bool {
     Random::new(hit_seed).one_in(one_in) && may_be_wanted(task)
 }
 
+/// Whether it makes sense to [force a switch](force_switch) at the running thread's current instruction. Outside the
+/// interpreter's own file, the thread may not hold the GIL.
+pub fn can_switch(task: &mut Task) -> bool {
+    let address = task.context().registers.rip;
+    task.local.stall_points.covers(address) && may_be_wanted(task)
+}
+
 /// Whether another thread is waiting for the GIL, or may do so soon.
-pub fn may_be_wanted(task: &Task) -> bool {
+fn may_be_wanted(task: &Task) -> bool {
     task.kernel.schedule.has_ready_sibling()
         || task.stalls.is_stalling(task.now_ns())
         || find_gil_waiter(task).is_some()
 }
 
+/// Whether the running thread was asked to release the GIL, and will stall when it has done so.
+pub fn is_switch_pending(task: &mut Task) -> bool {
+    frames::thread_state(task).deferred_stall.duration_ns > 0
+}
+
+/// Whether the current system call is a futex wait inside CPython's runtime state. The thread then waits either for the
+/// GIL, or for its next holder to take it.
+pub fn is_waiting(task: &Task) -> bool {
+    let [address, operation, ..] = task.arguments();
+    let command = operation as u32 & !(FUTEX_PRIVATE_FLAG | FUTEX_CLOCK_REALTIME);
+    task.number() == __NR_futex
+        && matches!(command, FUTEX_WAIT | FUTEX_WAIT_BITSET)
+        && task.local.stall_points.is_in_python_runtime(address)
+}
+
 /// Makes another Python thread request the GIL, by timing out its wait early. `stall` is deferred until the running
 /// thread has released the GIL; see [`after_call`]. Does nothing if a stall is already deferred.
 pub fn force_switch(task: &mut Task, stall: JournalEntry) {
-    if frames::thread_state(task).deferred_stall.duration_ns > 0 {
+    if is_switch_pending(task) {
         return;
     }
     if find_gil_waiter(task).is_none() {
@@ -59,17 +81,9 @@ pub fn force_switch(task: &mut Task, stall: JournalEntry) {
 }
 
 /// Starts the thread's deferred stall if the system call that just ended shows that it does not hold Python's GIL.
-///
-/// That is the case after a futex wait inside CPython's runtime state, where the thread waits either for the GIL or for
-/// its next holder to take it.
 pub fn after_call(task: &mut Task) {
     let stall = frames::thread_state(task).deferred_stall;
-    if stall.duration_ns == 0 || task.number() != __NR_futex {
-        return;
-    }
-    let [address, operation, ..] = task.arguments();
-    let command = operation as u32 & !(FUTEX_PRIVATE_FLAG | FUTEX_CLOCK_REALTIME);
-    if matches!(command, FUTEX_WAIT | FUTEX_WAIT_BITSET) && task.local.stall_points.is_in_python_runtime(address) {
+    if is_switch_pending(task) && is_waiting(task) {
         frames::thread_state(task).deferred_stall.duration_ns = 0;
         stalls::stall(task, JournalEntry { at_ns: task.now_ns(), ..stall });
     }

@@ -93,6 +93,11 @@ impl ProcessStallPoints {
         self.mappings.python_runtime != [0; 2]
     }
 
+    /// Whether an address is in a mapping that contains stall points.
+    pub fn covers(&self, address: usize) -> bool {
+        self.mappings().iter().any(|mapping| (mapping.addresses[0]..mapping.addresses[1]).contains(&address))
+    }
+
     /// Whether an address is inside CPython's runtime state, which contains the global interpreter lock.
     pub fn is_in_python_runtime(&self, address: usize) -> bool {
         let [begin, end] = self.mappings.python_runtime;

@@ -115,7 +115,7 @@ pub struct Instruction {
 }
 
 /// Decodes the instruction at the start of `code`.
-#[inline]
+#[inline(always)]
 pub fn decode(code: &[u8; WINDOW_BYTES]) -> Instruction {
     let mut instruction = Instruction::default();
     instruction.read_prefixes(code);

@@ -17,24 +17,46 @@ use crate::{
     python_gil, stalls,
 };
 
-/// The longest first gap of a thread, in ticks. The seed chooses one of these.
-const FIRST_GAPS: [u64; 5] = [256, 2048, 64, 8192, 512];
+/// How one run preempts threads.
+#[derive(Clone, Copy)]
+struct Strategy {
+    /// The longest first gap of a thread, in ticks.
+    first_gap: u64,
+    /// The length of a stall is the plan's longest one, halved up to this many times.
+    halvings: u64,
+    /// Whether a thread stalls only once it has used more ticks than the stalled one. Threads that run the same code
+    /// then overtake each other in turns, so any stall inside a race exposes it.
+    leapfrogs: bool,
+    /// Whether the first thread stalls too. It may take part in a race, but its stalls also spread out the starts of
+    /// the other threads.
+    includes_first: bool,
+}
 
-/// A thread's gaps double after this many of them.
-const THREAD_GAPS_PER_DOUBLING: u64 = 16;
+/// The seed chooses one of these.
+const STRATEGIES: [Strategy; 7] = [
+    Strategy { first_gap: 12, halvings: 2, leapfrogs: true, includes_first: false },
+    Strategy { first_gap: 16, halvings: 7, leapfrogs: false, includes_first: true },
+    Strategy { first_gap: 24, halvings: 2, leapfrogs: true, includes_first: false },
+    Strategy { first_gap: 32, halvings: 3, leapfrogs: false, includes_first: false },
+    Strategy { first_gap: 64, halvings: 2, leapfrogs: true, includes_first: false },
+    Strategy { first_gap: 96, halvings: 5, leapfrogs: false, includes_first: true },
+    Strategy { first_gap: 512, halvings: 1, leapfrogs: false, includes_first: true },
+];
 
-/// The gaps of all threads double after this many in their process, which bounds the cost of many short threads.
-const PROCESS_GAPS_PER_DOUBLING: u64 = 512;
+/// A thread's gaps double after this many stalls.
+const THREAD_STALLS_PER_DOUBLING: u64 = 64;
 
-/// This many system calls make up for one gap.
-const CALLS_PER_GAP: u64 = 32;
+/// The gaps of all threads double after this many stalls in their process, which bounds the cost of many threads.
+const PROCESS_STALLS_PER_DOUBLING: u64 = 512;
+
+/// This many system calls make up for one stall.
+const CALLS_PER_STALL: u64 = 32;
+
+/// This many system calls make up for the end of a gap, which costs a signal even if no stall follows.
+const CALLS_PER_GAP: u64 = 2;
 
 /// Gaps stop growing after this many doublings, when they are already far longer than a time slice.
 const DOUBLINGS_MAX: u64 = 24;
-
-/// The length of a stall is the plan's longest one, halved up to this many times. Short stalls interleave the threads
-/// finely, and long ones let another thread finish its work.
-const STALL_HALVINGS_MAX: u64 = 7;
 
 /// One process's state for preemption.
 pub struct ProcessPreemption {
@@ -42,20 +64,29 @@ pub struct ProcessPreemption {
     first_thread: u32,
     /// The simulated time until which threads other than the first one count as busy.
     others_busy_until_ns: u64,
+    /// The ticks of the thread that stalled last; see [`Strategy::leapfrogs`].
+    stalled_at_ticks: u64,
+    /// The simulated time at which that stall ends.
+    stalled_until_ns: u64,
     /// The number of system calls that would make up for the gaps so far.
     debt: u64,
 }
 
 impl ProcessPreemption {
-    pub const NEW: Self = Self { first_thread: 0, others_busy_until_ns: 0, debt: 0 };
+    pub const NEW: Self =
+        Self { first_thread: 0, others_busy_until_ns: 0, stalled_at_ticks: 0, stalled_until_ns: 0, debt: 0 };
 }
 
 /// One thread's state for preemption. A zeroed value is valid.
 pub struct ThreadPreemption {
     /// Whether the thread has run generated code. A runtime's compilers and garbage collectors do not.
     runs_generated_code: bool,
+    /// Whether it has done so since its last gap ended.
+    has_generated_code_in_gap: bool,
     /// The number of gaps that have ended. It identifies the next stall.
     gaps: u64,
+    /// The total length of the thread's gaps so far, which measures its progress.
+    ticks: u64,
     /// The number of ticks left in the current gap, or zero if none has begun.
     ticks_left: u64,
     /// The number of system calls that would make up for the gaps so far.
@@ -63,7 +94,14 @@ pub struct ThreadPreemption {
 }
 
 impl ThreadPreemption {
-    pub const NEW: Self = Self { runs_generated_code: false, gaps: 0, ticks_left: 0, debt: 0 };
+    pub const NEW: Self = Self {
+        runs_generated_code: false,
+        has_generated_code_in_gap: false,
+        gaps: 0,
+        ticks: 0,
+        ticks_left: 0,
+        debt: 0,
+    };
 }
 
 /// Returns the number of ticks after which the running thread may stall, or `None` if it is not preempted.
@@ -72,37 +110,61 @@ pub fn ticks_left(task: &mut Task) -> Option<u64> {
         thread(task).ticks_left = 0;
         return None;
     }
-    let doublings = (thread(task).debt / THREAD_GAPS_PER_DOUBLING
-        + task.local.counter.preemption.debt / PROCESS_GAPS_PER_DOUBLING)
-        / CALLS_PER_GAP;
-    let first_gap = FIRST_GAPS[(task.kernel.settings.seed % FIRST_GAPS.len() as u64) as usize];
-    let longest = first_gap << doublings.min(DOUBLINGS_MAX);
-    if !(1..=longest).contains(&thread(task).ticks_left) {
-        thread(task).ticks_left = 1 + Random::new(!stall_seed(task)).below(longest);
+    let doublings = (thread(task).debt / THREAD_STALLS_PER_DOUBLING
+        + task.local.counter.preemption.debt / PROCESS_STALLS_PER_DOUBLING)
+        / CALLS_PER_STALL;
+    let longest = strategy(task).first_gap << doublings.min(DOUBLINGS_MAX);
+    let shortest = 1 + ticks_behind(task);
+    if !(shortest..shortest + longest).contains(&thread(task).ticks_left) {
+        thread(task).ticks_left = shortest + Random::new(!stall_seed(task)).below(longest);
     }
     Some(thread(task).ticks_left)
 }
 
-/// Counts ticks that the running thread has used. Returns whether they end its gap.
-pub fn count_ticks(task: &mut Task, ticks: u64) -> bool {
-    if RAN_GENERATED_CODE.get() != 0 && !thread(task).runs_generated_code {
-        // The thread's own work begins here.
-        thread(task).runs_generated_code = true;
-        thread(task).debt = 0;
-        if task.local.counter.preemption.first_thread == 0 {
-            task.local.counter.preemption.first_thread = task.thread().tid;
-        }
-    }
-    RAN_GENERATED_CODE.set(0);
+/// Returns the ticks that the running thread must catch up on before it can stall; see [`Strategy::leapfrogs`].
+fn ticks_behind(task: &mut Task) -> u64 {
+    let ProcessPreemption { stalled_at_ticks, stalled_until_ns, .. } = task.local.counter.preemption;
+    let must_catch_up = strategy(task).leapfrogs && task.now_ns() < stalled_until_ns;
+    if must_catch_up { stalled_at_ticks.saturating_sub(thread(task).ticks) } else { 0 }
+}
 
-    let state = thread(task);
-    let is_gap_over = (1..=ticks).contains(&state.ticks_left);
-    state.ticks_left = state.ticks_left.saturating_sub(ticks);
-    if is_gap_over {
-        state.gaps += 1;
-        state.debt += CALLS_PER_GAP;
+/// Counts ticks that the running thread has used. Returns whether they end a gap in which the thread ran the user's
+/// code, and not just that of its runtime.
+pub fn count_ticks(task: &mut Task, ticks: u64) -> bool {
+    if RAN_GENERATED_CODE.get() != 0 {
+        RAN_GENERATED_CODE.set(0);
+        on_generated_code(task);
     }
-    is_gap_over
+    let is_relevant = is_python(task) || thread(task).has_generated_code_in_gap;
+    let state = thread(task);
+    let ticks = ticks.min(state.ticks_left);
+    state.ticks_left -= ticks;
+    if is_relevant {
+        state.ticks += ticks;
+    }
+    if ticks == 0 || state.ticks_left > 0 {
+        return false;
+    }
+
+    state.gaps += 1;
+    state.has_generated_code_in_gap = false;
+    state.debt += if is_relevant || state.runs_generated_code { CALLS_PER_GAP } else { CALLS_PER_STALL };
+    task.local.counter.preemption.debt += CALLS_PER_GAP;
+    is_relevant
+}
+
+/// Notes that the running thread has run generated code.
+fn on_generated_code(task: &mut Task) {
+    let state = thread(task);
+    state.has_generated_code_in_gap = true;
+    if !state.runs_generated_code {
+        // The thread's own work begins here.
+        state.runs_generated_code = true;
+        state.debt = 0;
+    }
+    if task.local.counter.preemption.first_thread == 0 {
+        task.local.counter.preemption.first_thread = task.thread().tid;
+    }
 }
 
 /// Lets a system call shorten the later gaps.
@@ -119,17 +181,17 @@ pub fn choose_steps_before_stall(task: &mut Task) -> Option<u32> {
     const STEPS_MAX: u64 = 16;
 
     if is_python(task) {
-        return python_gil::may_be_wanted(task).then_some(0);
+        return python_gil::can_switch(task).then_some(0);
     }
     let mut random = Random::new(mix(stall_seed(task), STEPS_MAX));
-    let steps = if random.one_in(STEPS_ONE_IN) { random.below(STEPS_MAX) as u32 } else { 0 };
-    thread(task).runs_generated_code.then_some(steps)
+    Some(if random.one_in(STEPS_ONE_IN) { random.below(STEPS_MAX) as u32 } else { 0 })
 }
 
 /// Stalls the running thread at the end of its gap, unless `shrink` has removed this stall.
 pub fn stall(task: &mut Task) {
     let now_ns = task.now_ns();
-    task.local.counter.preemption.debt += CALLS_PER_GAP;
+    thread(task).debt += CALLS_PER_STALL;
+    task.local.counter.preemption.debt += CALLS_PER_STALL;
     if task.thread().tid != task.local.counter.preemption.first_thread {
         task.local.counter.preemption.others_busy_until_ns = now_ns + 2 * task.stalls.longest_ns;
     }
@@ -139,15 +201,24 @@ pub fn stall(task: &mut Task) {
         return;
     }
 
-    let chosen_ns = task.stalls.longest_ns >> Random::new(seed).below(STALL_HALVINGS_MAX + 1);
+    let chosen_ns = task.stalls.longest_ns >> Random::new(seed).below(strategy(task).halvings + 1);
     let calls = task.kernel.schedule.calls;
     let duration_ns = task.stalls.shorten(chosen_ns, now_ns, calls);
     if is_python(task) {
         let entry = JournalEntry { duration_ns, ..stalls::journal_entry(task, EntryKind::Bytecode, 0) };
+        // The stall itself begins when the thread has released the interpreter lock.
         python_gil::force_switch(task, entry);
+        note_stall(task, duration_ns);
     } else {
+        note_stall(task, duration_ns);
         stalls::stall(task, JournalEntry { duration_ns, ..stalls::journal_entry(task, EntryKind::GeneratedCode, 0) });
     }
+}
+
+/// Notes how far the running thread has got, because it is about to stall for `duration_ns`.
+fn note_stall(task: &mut Task, duration_ns: u64) {
+    task.local.counter.preemption.stalled_at_ticks = thread(task).ticks;
+    task.local.counter.preemption.stalled_until_ns = task.now_ns() + duration_ns;
 }
 
 /// Whether the running thread currently has gaps. The first thread of a runtime has them only while others are busy,
@@ -157,10 +228,16 @@ fn is_preempted(task: &mut Task) -> bool {
         return false;
     }
     if is_python(task) {
-        return true;
+        let is_included = task.thread().tid != task.process().pid || strategy(task).includes_first;
+        return is_included && !python_gil::is_switch_pending(task);
     }
     let ProcessPreemption { first_thread, others_busy_until_ns, .. } = task.local.counter.preemption;
-    first_thread != 0 && (task.thread().tid != first_thread || task.now_ns() < others_busy_until_ns)
+    let includes_first = strategy(task).includes_first && task.now_ns() < others_busy_until_ns;
+    first_thread != 0 && (task.thread().tid != first_thread || includes_first)
+}
+
+fn strategy(task: &Task) -> Strategy {
+    STRATEGIES[Random::new(task.kernel.settings.seed).below(STRATEGIES.len() as u64) as usize]
 }
 
 fn is_python(task: &Task) -> bool {

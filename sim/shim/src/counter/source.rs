@@ -49,6 +49,7 @@ impl Source {
     }
 
     /// Decodes the instruction at `offset`. Returns `None` if the block must end before it.
+    #[inline(always)]
     pub fn instruction(&self, offset: usize) -> Option<Instruction> {
         if offset >= BLOCK_BYTES {
             return None;
