@@ -57,7 +57,7 @@ static void others(void) {
     if (!memory) failed("allocate");
     if (connect(link, (void *)&own, sizeof own)) failed("connect");
     if (getaddrinfo("db", 0, 0, &found)) puts("lookup: failed");
-    free(memory), close(file), close(shared), close(link);
+    free(memory), close(file), close(shared), close(link), shm_unlink("/saver");
 }
 
 int is_kept(void) { return has_buffer; }
