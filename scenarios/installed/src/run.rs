@@ -28,6 +28,7 @@
 //! | `once` | runs the `once` commands, which prepare initial disks that many runs share |
 //! | `cache` | keeps those disks and the results of recording runs between commands |
 //! | `users` | retries as an ordinary user if the programs refuse to run as root |
+//! | `jump_counter` | chooses the processes that count their jumps, and records that choice |
 //! | `failures` | adds the kind of machine and the related step to each failure |
 //! | `story` | tells what happened to the value that was lost or duplicated |
 //! | `summary` | summarises what runs checked, and which failures they tolerated |
@@ -43,6 +44,7 @@ pub mod counts;
 mod failures;
 pub mod generator;
 mod halted;
+pub mod jump_counter;
 mod observed;
 mod once;
 mod parts;
@@ -278,9 +280,11 @@ impl Job {
         let mut world = World::new(Machines::new(plan), options, workload_states)?;
 
         world.cluster().limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
-        // A test may legitimately compute for a long time without waiting for a timer, so it has no standstill limit.
-        let limit = if plan.setup.test.is_some() { None } else { self.limit };
+        // A test may legitimately compute for a long time without waiting for a timer, so a standstill must not end
+        // its run. With the jump counter, the run only starts again.
+        let limit = if plan.setup.test.is_some() && !world.cluster().has_jump_counter() { None } else { self.limit };
         world.cluster().limits.standstill = limit.map(|limit| (limit / STANDSTILL_DIVISOR).max(STANDSTILL_MIN));
+        jump_counter::configure(&mut world, options);
 
         world.cluster().losses.wanted.clone_from(&options.losses);
         match &self.private_places {

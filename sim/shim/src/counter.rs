@@ -43,8 +43,9 @@ use self::{
 pub use self::{preemption::ThreadPreemption, scratch::TARGET, slices::Computation};
 use crate::{kernel::counter::CounterEnd, prelude::*, start};
 
-/// The ticks for one instruction that cannot be copied. Its single step takes longer than this many ticks do.
-const UNCOPIED_INSTRUCTION_TICKS: u64 = 256;
+/// The ticks for a fault, or for the single step over an instruction that cannot be copied. Both need a real signal,
+/// which takes longer than this many ticks do.
+const SIGNAL_TICKS: u64 = 512;
 
 /// One process's state for the jump counter.
 pub struct ProcessCounter {
@@ -93,12 +94,25 @@ pub fn on_program_start(task: &Task) {
 }
 
 /// Accounts for the ticks that the running thread used before its current system call.
+#[allow(non_upper_case_globals)]
 pub fn before_call(task: &mut Task) {
     cancel_steps(task);
     if copy::is_counting() {
         collect_ticks(task);
         slices::on_call(task);
         preemption::on_call(task);
+    } else if task.schedule().counter.replaces_loop_rules
+        && matches!(task.number(), __NR_brk | __NR_mmap | __NR_mremap | __NR_munmap)
+    {
+        task.schedule().counter.allocation_calls += 1;
+    }
+}
+
+/// Accounts for a fault that goes to the program's signal handler.
+pub fn on_fault(task: &mut Task) {
+    if copy::is_counting() {
+        slices::computation(task).used_ticks += SIGNAL_TICKS;
+        grant_ticks(task);
     }
 }
 
@@ -160,7 +174,7 @@ pub fn on_exit(task: &mut Task) {
         let then = if slices::should_probe(task) { Action::Probe } else { Action::EndSlice };
         Stepping { steps_left: slices::choose_extra_steps(task), then }
     } else if is_uncopied {
-        slices::computation(task).used_ticks += UNCOPIED_INSTRUCTION_TICKS;
+        slices::computation(task).used_ticks += SIGNAL_TICKS;
         return step(task, Stepping { steps_left: 0, then: Action::Continue });
     } else if is_gap_over && let Some(steps_left) = preemption::choose_steps_before_stall(task) {
         Stepping { steps_left, then: Action::Stall }
@@ -173,6 +187,7 @@ pub fn on_exit(task: &mut Task) {
 /// Handles the harness's interrupt in a process that does not count. If the thread is in an idle loop, the run must
 /// start again with the counter. Otherwise the probe has no effect, so it does not matter when the interrupt arrives.
 pub fn on_interrupt(task: &mut Task) {
+    task.schedule().note_whether_alone();
     if !task.local.counter.is_stepping() {
         begin_steps(task, Stepping { steps_left: 0, then: Action::Probe });
     }

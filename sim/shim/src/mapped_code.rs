@@ -19,7 +19,7 @@ use crate::{
 /// `cpuid`, and sets function breakpoints. `protection` is the protection that the program asked for.
 #[inline(never)]
 pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, file_offset: usize, protection: u32) {
-    counter::mappings::on_file_mapped(mapping, protection);
+    counter::mappings::on_file_mapped(fd, mapping, protection);
     let Some(stat) = real::fstat(fd).ok().filter(|stat| stat.is(S_IFREG)) else { return };
     let key = [stat.st_dev, stat.st_ino, stat.st_size, stat.st_ctime.ns()];
     if task.processor.changes_of(key).is_none() {

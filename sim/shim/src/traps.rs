@@ -124,6 +124,7 @@ fn handle_fault(task: &mut Task, signal: u32, info: &Siginfo) {
 
     let is_handled = is_forbidden && (unlocks::handle_fault(task) || go_preemption::handle_fault(task));
     if !is_handled {
+        counter::on_fault(task);
         delivery::on_fault(task, signal, info);
     }
 }

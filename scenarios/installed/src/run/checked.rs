@@ -20,7 +20,7 @@ use super::{
     Job,
     controls::{sweeps, watchdogs::ExitDuringHold},
     core::{Stop, SuspectedMistake, fail},
-    enter, failures, resolve_plan,
+    enter, failures, jump_counter, resolve_plan,
     script::{self, ScriptInputs, evidence::Releases},
     stalls, story, summary,
     used::{self, FailureState, RunNotes},
@@ -203,7 +203,10 @@ fn build_response(
     let failed_node = record.run.violation.as_ref().and_then(|record| record.violation.node);
     let events = record.run.file.take();
     let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure: end.failure };
-    let mut result = RunResult::new(original_plan, ended, record);
+    // The result must be the same for a plan and for its saved form.
+    let counts_all_jumps = world.cluster().counts_all_jumps();
+    let plan = jump_counter::plan_as_run(Plan { recorded: None, ..original_plan.clone() }, counts_all_jumps);
+    let mut result = RunResult::new(&plan, ended, record);
     result.cases = workloads::test::cases(world);
     // Without the jump counter, real time determines where an endless loop is stopped, so two such runs agree only on
     // the failure itself. Clear the fields that would differ in a replay.
@@ -224,10 +227,9 @@ fn build_response(
         let failed = failed_node.map(|node| node.name.clone());
         let disks =
             world.machines().nodes().map(|node| (world.machine_name(node), world.cluster().image(node as HostId)));
-        result.set_state(&FailureState { plan: original_plan.to_string(), disks: disks.collect(), failed, notes });
+        result.set_state(&FailureState { plan: plan.to_string(), disks: disks.collect(), failed, notes });
     } else {
         let compared = workloads::operations::compared_line_kinds(world);
-        let counts_all_jumps = world.cluster().counts_all_jumps();
         if !compared.is_empty() || counts_all_jumps {
             result.notes = result::SystemNotes::new(&RunNotes { compared, counts_all_jumps, ..RunNotes::default() });
         }

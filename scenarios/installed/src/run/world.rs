@@ -383,22 +383,8 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     for name in machines.names() {
         cluster.host(name)?;
     }
-    configure_jump_counter(machines, &mut cluster);
     cluster.syncs_do_nothing = plan.defects.iter().any(|defect| defect == SYNCS_DO_NOTHING.id());
     Ok(cluster)
-}
-
-/// Chooses the processes that count their jumps. Servers do so only if they need it, because it makes them slower.
-fn configure_jump_counter(machines: &Machines<'_>, cluster: &mut Cluster) {
-    if machines.system.test.is_some() {
-        let test_machine = if machines.system.has_servers() { machines.client(0) } else { 0 };
-        cluster.count_jumps_on(test_machine as machine::cluster::HostId);
-    }
-    if machines.plan.knobs.get(crate::spec::knobs::COUNT_JUMPS) {
-        cluster.count_all_jumps();
-    } else if machines.plan.recorded.is_some() {
-        cluster.expect_no_restart();
-    }
 }
 
 /// Lists the entries of the system file's directory that the machines see in `/here`. Fails if that directory is

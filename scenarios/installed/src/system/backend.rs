@@ -27,7 +27,7 @@ use super::{
     shrink::{self, anchors, delays, rounds},
 };
 use crate::{
-    run::{self, summary, used},
+    run::{self, jump_counter, summary, used},
     search::Planner,
     spec::{Installed, SystemFile, project_files, settings::SearchPart, terms},
 };
@@ -158,11 +158,12 @@ impl Backend for Installed {
     }
 
     fn plan_as_run(&self, plan: &AnyPlan, result: &RunResult) -> AnyPlan {
-        let mut typed = plan.typed::<Installed>();
-        if result.notes.typed::<crate::run::used::RunNotes>().counts_all_jumps {
-            typed.knobs.set(crate::spec::knobs::COUNT_JUMPS, true);
-        }
-        plan.erase_plan(typed)
+        let notes: used::RunNotes = result.notes.typed();
+        plan.erase_plan(jump_counter::plan_as_run(plan.typed(), notes.counts_all_jumps))
+    }
+
+    fn plan_for_second_run(&self, plan: &str, result: &RunResult) -> Option<String> {
+        jump_counter::plan_for_second_run(plan, result)
     }
 
     fn caveats(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {

@@ -44,7 +44,7 @@ __asm__(".pushsection .text; .intel_syntax noprefix\n"
         "call_null: mov ecx, 8; null_call: call [rcx]\n"
         // The carry flag and the red zone survive many time slices.
         "keep_flags: mov ecx, 3000000; mov dword ptr [rsp - 8], 4; stc; 1: lea rdx, [rip + 2f]; jmp rdx\n"
-        "2: loop 1b; mov eax, 0; adc eax, [rsp - 8]; ret\n"
+        "2: loop 1b; rep stosb; mov eax, 0; adc eax, [rsp - 8]; ret\n"
         "pop_argument: push 6; call 1f; ret; 1: mov eax, [rsp + 8]; ret 8\n"
         "far_return: mov eax, cs; push rax; lea rax, [rip + 1f]; push rax; retfq; 1: mov eax, 9; ret\n"
         ".balign 16; in_file: mov eax, 1; ret\n"
@@ -76,7 +76,11 @@ static void code_can_change_through_another_mapping(void) {
     int file = memfd_create("code", 0);
     assert(ftruncate(file, PAGE) == 0);
     char *data = mmap(0, PAGE, RW, MAP_SHARED, file, 0), *code = mmap(0, PAGE, RX, MAP_SHARED, file, 0);
-    for (int value = 0; value < 3; value++) assert(write_function(data, value) && run(code) == value);
+    char *private = mmap(0, PAGE, RX, MAP_PRIVATE, file, 0);
+    for (int value = 0; value < 3; value++) {
+        write_function(data, value);
+        assert(run(code) == value && run(private) == value);
+    }
 }
 
 static void the_program_can_rewrite_itself(void) {

@@ -36,7 +36,8 @@ fn unusual_code_behaves_as_on_linux() {
 
 #[test]
 fn polling_loops_end_and_repeat() {
-    let folder = with_polls(&test_file("./polls count && ./polls lock && ./polls minutes && ./polls work"));
+    let folder =
+        with_polls(&test_file("./polls count && ./polls fill && ./polls lock && ./polls minutes && ./polls work"));
     expect(folder.line("run system.toml --seeds 1..2"), 0, &[Passed(2)]);
     expect(folder.run(&["determinism", "system.toml", "--seeds", "1..2"]), 0, &[]);
 }
@@ -68,6 +69,11 @@ fn a_saved_plan_records_whether_its_run_started_again_with_the_counter() {
         let replayed = expect(folder.outcome(&["replay", path]), 1, &[]);
         assert_eq!(replayed.run()["trace"].as_str().unwrap(), found.run()["trace"]);
     }
+}
+
+#[test]
+fn a_lone_thread_that_allocates_while_it_polls_gets_the_counter() {
+    with_polls("").expect(&test_file("./polls allocate"), "", 0, Passed(1));
 }
 
 #[test]

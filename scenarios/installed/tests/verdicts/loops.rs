@@ -30,7 +30,7 @@ fn loops_that_read_clocks_end_and_repeat() {
 }
 
 #[test]
-#[ignore = "night: it computes for twenty seconds"]
+#[ignore = "night: it computes for a minute"]
 fn an_endless_computation_names_its_function() {
     let found = with_program().outcome(&["test", "--seed", "1", "--", "./loops", "computes"]);
     expect(found, 3, &[Says(wording::NO_SYSTEM_CALL), Quotes("`count_for_ever`")]);
@@ -46,24 +46,36 @@ fn a_ready_descriptor_that_joins_an_epoll_set_ends_the_wait() {
 }
 
 #[test]
-#[ignore = "night: it computes for half a minute"]
-fn a_loop_with_rare_calls_that_stops_the_clock_is_named() {
+#[ignore = "night: it computes for two minutes"]
+fn a_loop_with_rare_calls_does_not_stop_the_clock() {
     let folder = with_program();
     folder.write("system.toml", "[node.db]\ncommand = 'sleep 3; exec /here/loops rarely'\n[run]\nfaults = []\n");
     let found = folder.outcome(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
-    expect(found, 3, &[Says(wording::STOPS_CLOCK), Quotes("`count_with_rare_calls`")]);
+    expect(found, 0, &[Passed(1)]);
+    folder.on_kernel(3).expect(
+        &looping("rarely"),
+        "",
+        3,
+        All(&[Says(wording::STOPS_CLOCK), Quotes("`count_with_rare_calls`")]),
+    );
 }
 
 #[test]
-#[ignore = "slow: it computes for twenty seconds"]
+#[ignore = "slow: it computes for a minute"]
 fn a_server_that_loops_for_ever_after_it_was_ready_is_a_failure() {
     with_program().expect(&looping("beside"), "", 1, All(&[Class("liveness"), Quotes("`count_beside_thread`")]));
 }
 
 #[test]
 #[ignore = "night: it computes for twenty seconds"]
-fn a_loop_that_another_thread_would_end_has_no_verdict() {
-    with_program().expect(&looping("waits"), "", 3, All(&[Class("harness"), Quotes("`count_beside_thread`")]));
+fn a_loop_that_another_thread_ends_has_a_verdict_only_with_the_counter() {
+    with_program().expect(&looping("waits"), "", 0, Passed(1));
+    with_program().on_kernel(3).expect(
+        &looping("waits"),
+        "",
+        3,
+        All(&[Class("harness"), Quotes("`count_beside_thread`")]),
+    );
 }
 
 fn looping(name: &str) -> String {

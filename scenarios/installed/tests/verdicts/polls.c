@@ -35,13 +35,26 @@ static void *work(void *unused) {
     return unused;
 }
 
+static void *fill(void *unused) {
+    static char buffer[1 << 20];
+    while (!stop) {
+        char *next = buffer;
+        long left = sizeof buffer;
+        __asm__ volatile("rep stosb" : "+D"(next), "+c"(left) : "a"(0) : "memory");
+        assert(++rounds < 5000);
+    }
+    return unused;
+}
+
 static void on_signal(int signal) { stop = signal; }
 
 static void stop_after(void *(*loop)(void *), useconds_t delay) {
     pthread_t thread;
     pthread_create(&thread, 0, loop, 0);
     usleep(delay);
+    time_t began = time(0);
     while (atomic_exchange(&lock, 1)) {}
+    assert(time(0) - began < 2);
     stop = 1;
     lock = 0;
     pthread_join(thread, 0);
@@ -50,7 +63,8 @@ static void stop_after(void *(*loop)(void *), useconds_t delay) {
 int main(int words_count, char **words) {
     const char *name = words[1];
     if (!strcmp(name, "count")) stop_after(count, 5000);
-    if (!strcmp(name, "lock")) stop_after(wait_with_lock, 50000);
+    if (!strcmp(name, "lock")) stop_after(wait_with_lock, 100000000);
+    if (!strcmp(name, "fill")) stop_after(fill, 5000);
     if (!strcmp(name, "short")) stop_after(wait_for_stop, 50000);
     if (!strcmp(name, "minutes")) stop_after(wait_for_stop, 600000000);
     if (!strcmp(name, "forever")) wait_for_stop(0);
@@ -63,6 +77,14 @@ int main(int words_count, char **words) {
         signal(SIGTERM, on_signal);
         if (!fork()) return usleep(5000), kill(getppid(), SIGTERM);
         wait_for_stop(0);
+    }
+    if (!strcmp(name, "allocate")) {
+        signal(SIGCHLD, on_signal);
+        if (!fork()) return usleep(50000);
+        while (!stop) {
+            if (++rounds % (1 << 24) == 0) sbrk(4096);
+        }
+        assert(rounds < 1 << 30);
     }
     printf("%ld rounds\n", rounds);
 }

@@ -153,6 +153,12 @@ pub trait Backend: Sync {
         plan.clone()
     }
 
+    /// Returns the plan for the run that checks whether `result` repeats, if it differs from the first run's `plan`.
+    /// Both are in text form.
+    fn plan_for_second_run(&self, _plan: &str, _result: &RunResult) -> Option<String> {
+        None
+    }
+
     /// For a saved failing plan that now passes, returns sentences that say what this pass does not prove.
     fn caveats(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<String> {
         Vec::new()

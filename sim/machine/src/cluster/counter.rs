@@ -4,7 +4,7 @@
 //! make the run unrepeatable. The isolated process exits instead, and its parent starts the run again with the counter
 //! in all processes.
 
-use std::{fs, io, time::Duration};
+use std::{collections::BTreeMap, fs, io, time::Duration};
 
 use super::{Cluster, HostId, limits::last_seen_suffix};
 use crate::{
@@ -55,18 +55,21 @@ impl Cluster {
     pub fn expect_no_restart(&mut self) {
         if self.has_jump_counter() {
             self.memory.stuck_cpu_time = UNCOUNTED_CPU_TIME * SLOWER_HOST_FACTOR;
+            self.limits.standstill = self.limits.standstill.and_then(|limit| limit.checked_mul(SLOWER_HOST_FACTOR));
         }
     }
 
     /// From now on, a loop that needs the counter is an error, because the run has had effects that cannot be repeated.
     pub fn forbid_restart(&mut self) {
-        self.expect_no_restart();
+        if self.may_restart {
+            self.expect_no_restart();
+        }
         self.may_restart = false;
     }
 
-    /// Returns the longest simulated time for which a thread has been in what may turn out to be an endless loop.
-    pub fn longest_computation_ns(&mut self) -> u64 {
-        self.memory.kernel().schedule.longest_computation_ns()
+    /// Maps each thread's ID to the simulated time that it has spent in what may turn out to be an endless loop.
+    pub fn computations_ns(&mut self) -> BTreeMap<u32, u64> {
+        self.memory.kernel().schedule.computations_ns().collect()
     }
 
     /// Lets the jump counter take the place of the rules that end loops by real time.

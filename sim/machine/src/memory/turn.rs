@@ -35,7 +35,8 @@ const NO_THREAD: u32 = u32::MAX;
 /// A sample of what the programs are doing. If two samples are equal, the running thread has made no visible progress.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Activity {
-    /// The number of system calls so far, plus the function entries that were counted or waited for.
+    /// The number of system calls so far, plus the function entries that were counted or waited for. With
+    /// the jump counter, this includes time slices, and leaves out the calls that only allocate memory.
     events: u64,
     /// The running process.
     pid: u32,
@@ -88,7 +89,7 @@ impl Memory {
                 watchdog = self.start_watchdog(cpu_time, check_interval, grace);
                 continue;
             }
-            match watchdog.poll(cpu_time, self.stuck_cpu_time) {
+            match watchdog.poll(cpu_time, self.sample_stuck_cpu_time()) {
                 Action::Wait => {}
                 Action::Interrupt => {
                     if let Some(tid) = activity.tid {
@@ -175,6 +176,16 @@ impl Memory {
         last_spin != 0 && calls < last_spin + RECENT_SPIN_CALLS
     }
 
+    /// Returns the CPU time after which to give up on the running thread. A thread that has nothing to wait for gets
+    /// more, because it is most likely just computing.
+    fn sample_stuck_cpu_time(&self) -> Duration {
+        const ALONE_FACTOR: u32 = 3;
+        // SAFETY: the pointer is valid, and the shim writes only valid values to it.
+        let is_alone =
+            unsafe { (&raw const (*self.shared).kernel.schedule.counter.is_interrupted_thread_alone).read_volatile() };
+        if is_alone { self.stuck_cpu_time * ALONE_FACTOR } else { self.stuck_cpu_time }
+    }
+
     /// Reads the simulated time while a program is running, so the result can be out of date.
     fn sample_now_ns(&self) -> u64 {
         // SAFETY: the pointer is valid and aligned, and any bit pattern is a valid integer.
@@ -194,7 +205,12 @@ impl Memory {
             let pid = (&raw const (*schedule).processes[process].pid).read_volatile();
             let function_entries = (&raw const (*self.layout()).breakpoints.progress).read_volatile();
             let calls = (&raw const (*schedule).calls).read_volatile();
-            Activity { events: calls + function_entries, pid, tid: is_intercepted.then_some(tid) }
+            let allocations = (&raw const (*schedule).counter.allocation_calls).read_volatile();
+            Activity {
+                events: (calls + function_entries).wrapping_sub(allocations),
+                pid,
+                tid: is_intercepted.then_some(tid),
+            }
         }
     }
 }

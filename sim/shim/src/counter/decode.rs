@@ -106,6 +106,7 @@ pub struct Instruction {
     pub segment: Option<u8>,
     /// Whether the instruction has the prefix `f2` or `f3`.
     pub has_repeat_prefix: bool,
+    has_lock_prefix: bool,
     /// Whether a prefix shortens the operands to 16 bits.
     pub has_short_operands: bool,
     /// Whether a prefix shortens the addresses to 32 bits.
@@ -134,6 +135,11 @@ impl Instruction {
     /// The middle field of the ModRM byte, which is a register or an extension of the opcode.
     pub fn reg_field(&self) -> u8 {
         self.modrm >> 3 & 7
+    }
+
+    /// Whether the instruction has the `lock` prefix, or is an `xchg`, which needs none.
+    pub fn is_atomic(&self) -> bool {
+        self.has_lock_prefix || matches!(self.opcode, 0x86 | 0x87)
     }
 
     /// Whether the address of the memory operand is relative to the end of the instruction.
@@ -200,6 +206,7 @@ impl Instruction {
                 segment @ (FS_PREFIX | 0x65) => self.segment = Some(segment),
                 0x66 => self.has_short_operands = true,
                 0x67 => self.has_short_addresses = true,
+                0xf0 => self.has_lock_prefix = true,
                 0xf2 | 0xf3 => self.has_repeat_prefix = true,
                 _ => {}
             }

@@ -12,7 +12,7 @@ use super::{
 use crate::{kernel::trace::mix, prelude::*};
 
 /// The most instructions in one round of an idle loop.
-const STEPS_MAX: u32 = 1024;
+const STEPS_MAX: u32 = 512;
 
 /// The most words of memory that an idle loop touches.
 const WORDS_MAX: usize = 384;
@@ -23,14 +23,32 @@ pub struct Probe {
     /// The hash of the registers at the first step.
     first_registers: u64,
     steps: u32,
+    /// The operand of the last step, if that was an atomic instruction.
+    atomic_operand: Option<TouchedWord>,
+    /// Whether an atomic instruction has changed memory, so that the thread may hold a lock in a part of its loop.
+    pub takes_lock: bool,
     /// The words that the thread has touched, with their values at the first step.
     words: List<TouchedWord, WORDS_MAX>,
 }
 
+/// An aligned word of the program's memory, and a value that it had.
 #[derive(Clone, Copy)]
 struct TouchedWord {
     address: Ptr<u64>,
     value: u64,
+}
+
+impl TouchedWord {
+    /// Reads the word that contains the program's byte at `address`, unless that is not readable.
+    fn read(address: usize) -> Option<Self> {
+        // SAFETY: the address comes from the program's registers.
+        let address = unsafe { Ptr::from_address(address - address % WORD_BYTES) };
+        Some(Self { address, value: address.load().ok()? })
+    }
+
+    fn is_unchanged(&self) -> bool {
+        self.address.load() == Ok(self.value)
+    }
 }
 
 /// What a [`Probe`] knows after a step.
@@ -45,11 +63,17 @@ pub enum Finding {
 
 impl Probe {
     /// A probe that has not seen a step yet.
-    pub const NEW: Self =
-        Self { first_registers: 0, steps: 0, words: List::new(TouchedWord { address: Ptr::NULL, value: 0 }) };
+    pub const NEW: Self = Self {
+        first_registers: 0,
+        steps: 0,
+        atomic_operand: None,
+        takes_lock: false,
+        words: List::new(TouchedWord { address: Ptr::NULL, value: 0 }),
+    };
 
     /// Looks at a thread that is about to execute `instruction`, whose encoding is `code`.
     pub fn before_step(&mut self, registers: &Registers, instruction: &Instruction, code: &[u8]) -> Finding {
+        self.takes_lock |= self.atomic_operand.take().is_some_and(|word| !word.is_unchanged());
         let hash = hash_registers(registers);
         if self.steps == 0 {
             self.first_registers = hash;
@@ -63,7 +87,7 @@ impl Probe {
 
     /// Whether all memory that the loop touches has the same contents as at the first step.
     pub fn is_memory_unchanged(&self) -> bool {
-        self.words.iter().all(|word| word.address.load() == Ok(word.value))
+        self.words.iter().all(TouchedWord::is_unchanged)
     }
 
     /// Notes all memory that an instruction may write, and what it reads through its ModRM operand. Returns `None` if
@@ -82,7 +106,11 @@ impl Probe {
             }
             Some(_) => return None,
         };
-        self.note(address.wrapping_add(segment_base), bytes)
+        let address = address.wrapping_add(segment_base);
+        if instruction.is_atomic() {
+            self.atomic_operand = TouchedWord::read(address);
+        }
+        self.note(address, bytes)
     }
 
     /// Notes the readable words in a range of memory that are new. Returns `None` if there are too many.
@@ -90,17 +118,13 @@ impl Probe {
         if bytes == 0 {
             return Some(());
         }
-        for word in start / WORD_BYTES..start.checked_add(bytes)?.div_ceil(WORD_BYTES) {
-            // SAFETY: the address comes from the program's registers.
-            let address = unsafe { Ptr::from_address(word * WORD_BYTES) };
-            if self.words.iter().any(|known| known.address == address) {
-                continue;
-            }
+        let addresses = (start - start % WORD_BYTES..start.checked_add(bytes)?).step_by(WORD_BYTES);
+        for word in addresses.filter_map(TouchedWord::read) {
             if self.words.room() == 0 {
                 return None;
             }
-            if let Ok(value) = address.load() {
-                self.words.push(TouchedWord { address, value });
+            if self.words.iter().all(|known| known.address != word.address) {
+                self.words.push(word);
             }
         }
         Some(())

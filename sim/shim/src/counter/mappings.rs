@@ -3,14 +3,19 @@
 use core::ops::Range;
 
 use super::{
-    copy::{code_kind, set_executable},
+    copy::{code_kind, reserved_bytes, set_executable},
     ranges::CodeKind,
 };
 use crate::prelude::*;
 
-/// Notes a private, executable mapping of a file.
-pub fn on_file_mapped(mapping: Bytes, protection: u32) {
-    let kind = if protection & PROT_WRITE == 0 { CodeKind::Fixed } else { CodeKind::Generated };
+/// Notes a private, executable mapping of the file `fd`.
+pub fn on_file_mapped(fd: Fd, mapping: Bytes, protection: u32) {
+    if reserved_bytes() == 0 {
+        return;
+    }
+    // A private mapping still shows later writes to its file.
+    let is_file_read_only = real::status_flags(fd).is_ok_and(|flags| flags & O_ACCMODE == O_RDONLY);
+    let kind = if is_file_read_only && protection & PROT_WRITE == 0 { CodeKind::Fixed } else { CodeKind::Generated };
     set_executable(pages(mapping.at.address(), mapping.length), Some(kind));
 }
 

@@ -142,10 +142,11 @@ pub fn end_run(task: &mut Task, reason: CounterEnd) -> ! {
 }
 
 /// Skips the rounds of a loop that `probe` has proven idle. The thread sleeps until the loop's memory changes or a
-/// signal arrives.
+/// signal arrives. If it may hold a spin lock, any work on its machine wakes it too, because a thread that waits for
+/// that lock changes nothing.
 ///
-/// The sleep has a limit, because the thread may hold a spin lock at this point of its loop. The limit and the time
-/// between two looks at the memory grow with the wait, so that a long wait is cheap, and ends at most a little late.
+/// The sleep also has a limit. That and the time between two looks at the memory grow with the wait, so that a long
+/// wait is cheap, and ends at most a little late.
 pub fn sleep_while_idle(task: &mut Task, probe: &Probe) {
     const SLEEP_NS_MIN: u64 = 2_000_000;
     /// A sleep lasts for the wait so far, divided by this.
@@ -156,12 +157,14 @@ pub fn sleep_while_idle(task: &mut Task, probe: &Probe) {
     let idle_ns = computation(task).idle_ns;
     let sleep_ns = (idle_ns / SLEEP_DIVISOR).max(SLEEP_NS_MIN);
     *computation(task) = Computation::NEW;
+    let work = task.kernel.work_on_machine();
     for _ in 0..LOOKS_PER_SLEEP {
         task.schedule().charge_cpu(sleep_ns / LOOKS_PER_SLEEP);
         let until_ns = task.now_ns() + sleep_ns / LOOKS_PER_SLEEP;
         task.schedule().wait(waits::SLEEP, until_ns);
         turn::pass(task);
-        if task.schedule().open_signals() != 0 || !probe.is_memory_unchanged() {
+        let may_block_others = probe.takes_lock && task.kernel.work_on_machine() != work;
+        if may_block_others || task.schedule().open_signals() != 0 || !probe.is_memory_unchanged() {
             return;
         }
     }

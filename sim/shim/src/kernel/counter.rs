@@ -4,15 +4,18 @@
 //! need it, the harness starts the run again with [`Counter::counts_all`].
 
 use super::{
+    Kernel,
     net::HOSTS,
-    schedule::{Schedule, THREADS},
+    queues::Queue,
+    schedule::{NEVER, Schedule, THREADS},
 };
 
 /// The simulated time for one *tick*, which is a jump that the counter counts. Typical code runs about this fast.
 pub const TICK_NS: u64 = 2;
 
-/// A thread is in an endless loop after this many ticks without a system call, a clock read or an idle wait.
-pub const ENDLESS_TICKS: u64 = 1 << 33;
+/// A thread is in an endless loop after this many ticks without a system call, a clock read or an idle wait. That is
+/// more than a fast CPU executes before the harness gives up on a thread that does not count.
+pub const ENDLESS_TICKS: u64 = 1 << 34;
 
 /// Takes the place of a system call's number for a thread that is waiting between two instructions.
 pub const NO_CALL: usize = usize::MAX;
@@ -30,6 +33,12 @@ pub struct Counter {
     pub counts_all: bool,
     /// Set if a loop ended the run. The first of the kernel's `end_details` is then an address in that loop.
     pub end: Option<CounterEnd>,
+    /// The number of system calls with which processes that do not count have managed their heaps. A polling loop can
+    /// make these too, so the harness does not take them for progress.
+    pub allocation_calls: u64,
+    /// Whether the last thread that the harness interrupted belongs to a test, and has no other thread or timer that it
+    /// could be waiting for. This depends on real time.
+    pub is_interrupted_thread_alone: bool,
     /// For each machine, the simulated time at which the time slices that have been computed so far are over.
     cpu_free_at_ns: [u64; HOSTS],
     /// For each thread slot, the ticks that count towards [`ENDLESS_TICKS`].
@@ -54,17 +63,35 @@ impl Counter {
         hosts: 0,
         counts_all: false,
         end: None,
+        allocation_calls: 0,
+        is_interrupted_thread_alone: false,
         cpu_free_at_ns: [0; HOSTS],
         silent_ticks: [0; THREADS],
     };
 }
 
+impl Kernel {
+    /// Returns a number that grows whenever a thread on the running thread's machine computes or makes a system call.
+    pub(crate) fn work_on_machine(&self) -> u64 {
+        let host = self.schedule.host() as usize;
+        self.schedule.counter.cpu_free_at_ns[host] + self.costs[host].calls
+    }
+}
+
 #[doc(hidden)]
 impl Schedule {
-    /// Returns the longest simulated time for which any live thread has been in what may be an endless loop.
-    pub fn longest_computation_ns(&self) -> u64 {
+    /// Returns the ID of each live thread, and the simulated time that it has spent in what may be an endless loop.
+    pub fn computations_ns(&self) -> impl Iterator<Item = (u32, u64)> {
         let live_slots = (0..self.threads_used as usize).filter(|slot| self.threads[*slot].is_alive());
-        live_slots.map(|slot| self.counter.silent_ticks[slot] * TICK_NS).max().unwrap_or(0)
+        live_slots.map(|slot| (self.threads[slot].tid, self.counter.silent_ticks[slot] * TICK_NS))
+    }
+
+    /// Updates [`Counter::is_interrupted_thread_alone`] for the running thread.
+    pub(crate) fn note_whether_alone(&mut self) {
+        let is_test = self.counter.hosts >> self.host() & 1 != 0;
+        let has_timer = self.earliest_timeout_ns().min(self.alarm_ns) != NEVER;
+        let runnable_count = self.queue(Queue::Ready).chain(self.queue(Queue::Yielded)).count();
+        self.counter.is_interrupted_thread_alone = is_test && !has_timer && runnable_count == 1;
     }
 
     /// Returns the running thread's ticks that count towards [`ENDLESS_TICKS`].

@@ -25,10 +25,12 @@ const SUSPECT_AFTER: Nanos = Nanos::millis(100);
 /// Extends a run with servers for as long as a thread stays in one long computation. That either ends, or the simulator
 /// aborts the run. Otherwise an endless loop would pass whenever it begins late in the run.
 pub fn await_suspect(world: &mut World<'_>) -> Result<(), Stop> {
-    let mut computed_ns = SUSPECT_AFTER.0;
-    while world.system().has_servers() && world.cluster().longest_computation_ns() > computed_ns {
-        computed_ns = world.cluster().longest_computation_ns();
+    let mut suspects = world.cluster().computations_ns();
+    suspects.retain(|_, computed_ns| *computed_ns > SUSPECT_AFTER.0);
+    while world.system().has_servers() && !suspects.is_empty() {
         world.run_for(SUSPECT_AFTER)?;
+        let earlier = std::mem::replace(&mut suspects, world.cluster().computations_ns());
+        suspects.retain(|tid, computed_ns| earlier.get(tid).is_some_and(|earlier_ns| *computed_ns > *earlier_ns));
     }
     Ok(())
 }

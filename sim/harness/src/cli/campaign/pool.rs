@@ -293,6 +293,11 @@ impl Pool {
         // Dropping the worker makes the second run start a fresh process.
         *worker = None;
         job.options.report |= self.collect_report && failed;
+        if self.other_executable.is_none()
+            && let Some(plan) = self.system.backend.plan_for_second_run(&job.plan, &first.result)
+        {
+            job.plan = plan;
+        }
         let second = self.run_retrying_if_killed(worker, &job, stop)?;
         Ok(second.map(|second| reconcile(first, second)))
     }

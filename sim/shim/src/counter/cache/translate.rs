@@ -1,8 +1,8 @@
 //! Generates the machine code of the copy.
 //!
 //! Most instructions are copied unchanged. Jumps are redirected into the copy, and count their ticks. Calls push their
-//! true return addresses, and rip-relative operands are rewritten to refer to the original. The added code never
-//! touches the flags or the program's stack. It *borrows* registers, whose values wait in `scratch` meanwhile.
+//! true return addresses, and rip-relative operands are rewritten to refer to the original. The added code preserves
+//! the flags and the program's stack. It *borrows* registers, whose values wait in `scratch` meanwhile.
 
 use super::{CHAINS, Cache, EXIT_BYTES, INDIRECT_EXIT, Mark};
 use crate::counter::{
@@ -20,6 +20,7 @@ use crate::counter::{
 const LEA: u16 = 0x8d;
 const NOP_OR_PAUSE: u16 = 0x90;
 const CPUID: u16 = 0x1a2;
+const MOVS_AND_STOS: [u16; 4] = [0xa4, 0xa5, 0xaa, 0xab];
 
 /// One of the program's instructions, with its encoding and its true address.
 struct Original<'a> {
@@ -96,7 +97,10 @@ impl Cache {
                 self.mark(*address, None);
                 self.code.emit([0xf4]);
             }
-            _ => {
+            opcode => {
+                if instruction.has_repeat_prefix && MOVS_AND_STOS.contains(&opcode) {
+                    self.emit_string_ticks(opcode & 1 == 0);
+                }
                 self.mark(*address, None);
                 self.code.emit_first(*code, instruction.length);
             }
@@ -228,6 +232,28 @@ impl Cache {
         self.code.emit([0x8d, 0x49, 0xff]);
         self.code.store(&TICKS_LEFT, Rcx);
         self.code.jump_short(JRCXZ)
+    }
+
+    /// Counts ticks for a `rep movs` or `rep stos`, which can take as long as a whole loop: one for every 32 bytes or
+    /// four larger elements. The last tick is left to the next jump.
+    fn emit_string_ticks(&mut self, has_byte_elements: bool) {
+        /// The short jump that is taken if a result is positive.
+        const JG: u8 = 0x7f;
+
+        self.code.store(&SAVED_RAX, Rax);
+        self.code.store(&SAVED_OTHER, Rcx);
+        // lahf; seto al; shr rcx, 5 or 2; sub [TICKS_LEFT], rcx
+        self.code.emit([0x9f, 0x0f, 0x90, 0xc0, 0x48, 0xc1, 0xe9, if has_byte_elements { 5 } else { 2 }]);
+        self.code.emit([0x48, 0x29, 0x0d]);
+        self.code.distance_to(TICKS_LEFT.address());
+        let has_ticks_left = self.code.jump_short(JG);
+        self.code.load_constant(Rcx, 1);
+        self.code.store(&TICKS_LEFT, Rcx);
+        self.code.land(has_ticks_left);
+        // This restores the flags: add al, 127; sahf
+        self.code.emit([0x04, 0x7f, 0x9e]);
+        self.code.load(Rax, &SAVED_RAX);
+        self.code.load(Rcx, &SAVED_OTHER);
     }
 
     /// Counts a tick, and jumps to the block for the true address in the borrowed rcx. Each jump has its own lookup,
