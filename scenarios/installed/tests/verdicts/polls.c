@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/times.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -71,7 +72,9 @@ int main(int words_count, char **words) {
     if (!strcmp(name, "work")) {
         time_t began = time(0);
         stop_after(work, 0);
-        assert(time(0) - began < 2);
+        struct tms used = {.tms_utime = 1000};
+        times(&used);
+        assert(time(0) - began < 2 && used.tms_utime < 200);
     }
     if (!strcmp(name, "signal")) {
         signal(SIGTERM, on_signal);

@@ -129,10 +129,15 @@ pub fn shmctl(task: &mut Task, _segment: i32, command: u32, out: Ptr<u64>) -> Re
     Ok(result)
 }
 
-/// Returns the machine's uptime in clock ticks. The program's `struct tms` is left unchanged.
-pub fn times(task: &mut Task) -> Result<u64> {
+/// Returns the machine's uptime in clock ticks, and reports the simulated CPU time as user time in a `struct tms`.
+pub fn times(task: &mut Task, out: Ptr<[u64; 4]>) -> Result<u64> {
     /// The number of clock ticks per second.
     const USER_HZ: u64 = 100;
+
+    if task.has_fix(Fix::HostValues) {
+        let user_ns = time::cpu_time_ns(task, time::CALLING_THREAD, true);
+        out.store_optional([user_ns / (SECOND_NS / USER_HZ), 0, 0, 0])?;
+    }
     Ok(task.clock().monotonic_ns(task.now_ns()) / (SECOND_NS / USER_HZ))
 }
 

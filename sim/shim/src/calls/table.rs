@@ -70,8 +70,8 @@ calls! {
         __NR_getcpu => system::getcpu, Full;
         __NR_sched_getaffinity => system::sched_getaffinity, Full;
         __NR_getpriority => system::getpriority, Full;
-        __NR_getrusage => system::getrusage, Partly("only the time of calls counts, and not that of children"), Query;
-        __NR_times => system::times, Partly("it leaves the structure as it is");
+        __NR_getrusage => system::getrusage, Partly("the time of children does not count"), Query;
+        __NR_times => system::times, Partly("the time of children does not count");
         __NR_prctl => system::prctl, Partly("settings of rights have no effect; rare ones fail");
         __NR_arch_prctl => system::arch_prctl, Partly("only the registers FS and GS");
         __NR_prlimit64 => limits::prlimit64, Partly("only the limits of memory and of files have an effect");

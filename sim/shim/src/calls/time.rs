@@ -1,7 +1,8 @@
 //! Calls that read clocks or sleep.
 //!
-//! Programs usually read clocks through the vDSO, which runs these handlers without a system call. Computation takes no
-//! simulated time, so a loop that polls a clock would never end. Each read therefore advances the clock a little.
+//! Programs usually read clocks through the vDSO, which runs these handlers without a system call. Without the jump
+//! counter, computation takes no simulated time, so a loop that polls a clock would never end. Each read therefore
+//! advances the clock a little.
 
 use crate::{busy, loop_rules::spins, prelude::*};
 
@@ -79,8 +80,8 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
     }
 }
 
-/// Returns the simulated CPU time of the thread `tid`, or of its whole process. That is the time spent in system calls
-/// and clock reads. `tid` may be [`CALLING_THREAD`], and an unknown thread gives 0.
+/// Returns the simulated CPU time of the thread `tid`, or of its whole process. That is the time spent in system calls,
+/// clock reads and counted jumps. `tid` may be [`CALLING_THREAD`], and an unknown thread gives 0.
 pub fn cpu_time_ns(task: &Task, tid: u32, whole_process: bool) -> u64 {
     let schedule = &task.kernel.schedule;
     let has_tid = |slot: &u32| schedule.threads[*slot as usize].tid == tid;

@@ -35,7 +35,7 @@ pub fn after_call(task: &Task, result: usize) {
         // `on_file_mapped` has seen this one.
         __NR_mmap if is_private_file && kind_for_protection.is_some() => {}
         __NR_mmap => set_executable(pages(result, length), kind_for_protection),
-        __NR_mprotect | __NR_pkey_mprotect => set_executable(pages(address, length), kind_for_protection),
+        __NR_mprotect => set_executable(pages(address, length), kind_for_protection),
         __NR_munmap => set_executable(pages(address, length), None),
         __NR_mremap => {
             let kind = code_kind(address);
