@@ -6,7 +6,7 @@ use crate::{
     folder::Folder,
     functions::compile,
     outcome::{
-        Sign::{Class, Passed, Quotes},
+        Sign::{Cause, Passed},
         expect,
     },
 };
@@ -47,7 +47,7 @@ fn a_test_that_waits_in_a_loop_for_ever_is_a_hang_with_a_stack() {
     let folder = with_polls("");
     let (_, system) = folder.run(&["test", "--print", "--delay", "0s", "--", "./polls", "forever"]);
     folder.write("system.toml", &system);
-    expect(folder.line("run system.toml --seed 1"), 1, &[Class("liveness")]);
+    expect(folder.line("run system.toml --seed 1"), 1, &[Cause("timeout")]);
     let report = fs::read_to_string(folder.path("target/reenact/faults-1.txt")).unwrap();
     assert!(report.contains("wait_for_stop"), "{report}");
 }
@@ -65,7 +65,7 @@ fn a_saved_plan_records_whether_its_run_started_again_with_the_counter() {
         let found = expect(folder.line("run system.toml --seed 1"), 1, &[]);
         let path = found.run()["plan"].as_str().unwrap_or_else(|| panic!("{}", found.run()));
         let plan = fs::read_to_string(folder.path(path)).unwrap();
-        assert_eq!(plan.contains("count-jumps = true"), is_recorded, "{plan}");
+        assert_eq!(plan.contains("\"count-jumps\" = true"), is_recorded, "{plan}");
         let replayed = expect(folder.outcome(&["replay", path]), 1, &[]);
         assert_eq!(replayed.run()["trace"].as_str().unwrap(), found.run()["trace"]);
     }
@@ -98,7 +98,7 @@ const NODE: &str = "const { Worker, isMainThread, workerData } = require('worker
 if (isMainThread) {
     const cells = new Int32Array(new SharedArrayBuffer(8));
     for (const _ of [0, 1]) new Worker(__filename, { workerData: [cells, process.argv[2]] });
-    process.on('exit', () => { if (cells[0] != 4000) { console.log('lost update'); process.exitCode = 1; } });
+    process.on('exit', () => { if (cells[0] != 4000) { process.exitCode = 1; throw new Error('lost update'); } });
 } else {
     const [cells, isLocked] = workerData;
     if (Atomics.add(cells, 1, 1) == 0) Atomics.wait(cells, 1, 1); else Atomics.notify(cells, 1);
@@ -125,7 +125,7 @@ fn a_lost_update_between_workers_of_node_is_found() {
 /// Which seeds fail depends on the runtime's build, so this stops at the first one.
 fn fails_only_without_lock(folder: &Folder, command: &str) {
     folder.write("system.toml", &format!("[test]\ncommand = '{command}'\n"));
-    expect(folder.line("run system.toml --seeds 1..40 --fail-fast"), 1, &[Quotes("lost update")]);
+    expect(folder.line("run system.toml --seeds 1..40 --fail-fast"), 1, &[Cause("lost update")]);
     folder.write("system.toml", &format!("[test]\ncommand = '{command} locked'\n"));
     expect(folder.line("run system.toml --seed 1"), 0, &[Passed(1)]);
 }
