@@ -95,8 +95,13 @@ pub fn note_time_seen(task: &mut Task, path: Path, stat: &Stat) {
     if is_modified_by_run {
         return;
     }
+    let is_open = path.text.is_null() || path.text.load() == Ok(0);
+    // Resolving a path means opening it. Before Linux 6.10, even `O_PATH` raises inotify events that the test can see.
+    if !is_open && task.schedule().watches_files {
+        return;
+    }
     task.timed_files.add([stat.st_dev, stat.st_ino], |buffer| {
-        if path.text.is_null() || path.text.load() == Ok(0) {
+        if is_open {
             return resolve_path(path.directory, buffer);
         }
         let Ok(fd) = real::open(path.directory, path.text, O_PATH, 0) else { return 0 };
