@@ -314,6 +314,8 @@ pub struct Files {
     is_dirty: [bool; INODES],
     /// The access time that a program explicitly set for each file, or zero.
     accessed_ns: [u64; INODES],
+    /// Whether each file has had a writable shared mapping.
+    was_mapped_writable: [bool; INODES],
 }
 
 impl Files {
@@ -339,6 +341,16 @@ impl Files {
         if inode < self.inodes_used {
             self.is_dirty[inode as usize] = is_dirty;
         }
+    }
+
+    /// Returns whether a file has had a writable shared mapping since its machine booted.
+    pub(crate) fn was_mapped_writable(&self, inode: u64) -> bool {
+        inode < self.inodes_used && self.was_mapped_writable[inode as usize]
+    }
+
+    /// Notes a writable shared mapping of a file that [`Files::get_mut`] marked as changed.
+    pub(crate) fn set_mapped_writable(&mut self, inode: u64) {
+        self.was_mapped_writable[inode as usize] = true;
     }
 
     /// Returns a file's access time, if a program explicitly set one. Reads do not update it.
@@ -380,6 +392,7 @@ impl Files {
         self.reserved_bytes[..used].fill(0);
         self.is_dirty[..used].fill(false);
         self.accessed_ns[..used].fill(0);
+        self.was_mapped_writable[..used].fill(false);
         self.inodes_used = 0;
     }
 }

@@ -49,6 +49,32 @@ fn each_kind_of_call_fails_once_with_an_error_of_linux() {
     }
 }
 
+/// A folder in which `retries.c` takes the place of the program `saver`.
+fn with_retries() -> Folder {
+    let folder = Folder::new("");
+    folder.write("retries.c", include_str!("retries.c"));
+    compile(&folder, "cc", &["-o", "saver", "retries.c"]);
+    folder
+}
+
+#[test]
+fn a_failed_sync_does_not_lose_what_msync_acknowledges() {
+    let folder = with_retries();
+    let steps = failing("sync", "data") + ", { at = '3s', do = 'power-loss', node = 'db', down = '100ms' }";
+    for mode in ["same-bytes", "other-range", "other-file", "map-later", "read-only"] {
+        let found = expect(folder.log(&system(mode, ""), &steps), 0, &[Fact("call-failed", 1)]);
+        assert!(found.text.contains("after the boot: 7"), "{mode}: {found}");
+    }
+}
+
+#[test]
+fn the_rest_of_a_short_write_fails_and_excuses_an_exit() {
+    let folder = with_retries();
+    for mode in ["copy", "slow-write"] {
+        folder.expect(&system(mode, ""), &failing("write", "target"), 0, Excuse(&["failed-call"]));
+    }
+}
+
 #[test]
 fn a_clean_exit_with_a_message_is_allowed_and_any_other_end_is_not() {
     let folder = with_saver();

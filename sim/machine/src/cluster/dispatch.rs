@@ -7,7 +7,12 @@
 use super::{CallAttempt, Cluster, Death, Delay, Event, Happened, HostId, Message};
 use crate::{
     disk::Timed,
-    kernel::{failable::FAILED_SYNC_NOTE_PREFIX, fault::Effect, record::DIED, version::Fix},
+    kernel::{
+        failable::{FAILED_SYNC_NOTE_PREFIX, FAILED_WRITE_NOTE},
+        fault::Effect,
+        record::DIED,
+        version::Fix,
+    },
     record::{self, Operation},
 };
 
@@ -72,6 +77,11 @@ impl Cluster {
         if let Some(inode) = note.strip_prefix(FAILED_SYNC_NOTE_PREFIX).and_then(|number| number.parse().ok()) {
             // This leaves `disk_error_ns` alone, because a disk fault excuses more crashes than a failed call does.
             self.store_disk_operation(host, at_ns, Operation::Fault { inode, effect: Effect::SyncFails });
+            return;
+        }
+        if note == FAILED_WRITE_NOTE {
+            // The program sees the error only now, so its time to react starts here.
+            self.hosts[host as usize].failed_call_ns = Some(at_ns);
             return;
         }
         if self.handle_fork_note(process, note, at_ns) {

@@ -33,7 +33,7 @@ const ALLOCATION_FALLBACK_CALLS: u32 = 12;
 /// thread also fail. Otherwise the resolver would hide the failure by asking the name server.
 const LOOKUP_FALLBACK_CALLS: u32 = 48;
 
-/// The simulated time after an injected failure during which a library's fallbacks, or the rest of a write, also fail.
+/// The simulated time after an injected failure during which a library's fallbacks also fail.
 const FALLBACK_WINDOW_NS: u64 = 10_000_000;
 
 /// What happens to a system call that is made to fail.
@@ -41,8 +41,8 @@ const FALLBACK_WINDOW_NS: u64 = 10_000_000;
 enum Failure {
     /// The call only returns this result. It is an error, except that `brk` returns the old heap end.
     Returns(Result),
-    /// The sync returns `EIO`, and the file's unsynced data never reaches the disk. `msync` has no descriptor.
-    DropsWrites { inode: u64, fd: Option<Fd> },
+    /// The sync returns `EIO`, and the file's unsynced data never reaches the disk.
+    DropsWrites { inode: u64, fd: Fd },
     /// The write stops at the file offset `end`, and the attempt to write the rest returns `ENOSPC`.
     FillsDisk { inode: u64, end: u64 },
 }
@@ -52,18 +52,18 @@ impl Failure {
     fn inject(self, task: &mut Task) -> Option<Result> {
         match self {
             Self::Returns(result) => Some(result),
+            // The program could rescue the data by storing the same bytes again, which the shim cannot see.
+            Self::DropsWrites { inode, .. } if task.files.was_mapped_writable(inode) => Some(Err(EIO)),
             Self::DropsWrites { inode, fd } => {
                 let mut note = [0; 48];
                 let number = real::format(&mut note, format_args!("{inode}")).to_bytes();
                 record::push(task, Kind::Note, record::NO_FIELDS, &[FAILED_SYNC_NOTE_PREFIX.as_bytes(), number]);
-                if let Some(fd) = fd {
-                    syncs::count_failed_sync(task, inode, fd);
-                }
+                syncs::count_failed_sync(task, inode, fd);
                 Some(Err(EIO))
             }
             Self::FillsDisk { inode, end } => {
-                let until_ns = task.now_ns() + FALLBACK_WINDOW_NS;
-                task.kernel.pace.failable_calls.full_file = Some(FullFile { inode, end, until_ns });
+                let pid = task.process().pid;
+                task.kernel.pace.failable_calls.full_file = Some(FullFile { inode, end, pid });
                 None
             }
         }

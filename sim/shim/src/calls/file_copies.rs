@@ -98,9 +98,15 @@ fn copy(task: &mut Task, source: Endpoint, target: Endpoint, count: usize) -> Re
         let write_call = if explicit_write_offset.is_some() { __NR_pwrite64 } else { __NR_write };
         let write_offset = explicit_write_offset.unwrap_or(0);
         let arguments = [target.fd.word(), buffer, read, write_offset, 0, 0];
+        let full_file = task.kernel.pace.failable_calls.full_file;
         // SAFETY: the only address is that of the lent buffer, and the call reads only a part of it.
         let written = match unsafe { nested_call(task, write_call, arguments) } {
             Ok(written) => written,
+            Err(ENOSPC) if total > 0 && full_file.is_some() => {
+                // The short count hides the injected error, so keep that for the program's next call.
+                task.kernel.pace.failable_calls.full_file = full_file;
+                break;
+            }
             failed => return partial_result(total, failed),
         };
 

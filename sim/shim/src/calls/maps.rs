@@ -59,6 +59,8 @@ pub struct Mapping {
     /// the page table entries of the range must not be dropped again. This is not a `bool`, because the type must be
     /// [`Plain`].
     has_gap: usize,
+    /// The file's count of failed syncs when it was mapped, or when `msync` last reported one.
+    seen_errors: u64,
 }
 
 // SAFETY: all fields are 64-bit integers or pointers, so there is no padding, and any bit pattern is valid.
@@ -130,7 +132,17 @@ pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: 
         record::file_metadata(task, stat.st_ino).size = stat.st_size;
         written::note_mapping(task, fd, &stat);
         stat::pin_times(task, &stat);
-        let mapping = Mapping { start, length, offset, inode: stat.st_ino, shadow: 0, watch_id: UNWATCHED, has_gap: 0 };
+        let seen_errors = record::file_metadata(task, stat.st_ino).errors.into();
+        let mapping = Mapping {
+            start,
+            length,
+            offset,
+            inode: stat.st_ino,
+            shadow: 0,
+            watch_id: UNWATCHED,
+            has_gap: 0,
+            seen_errors,
+        };
         let mapping = if is_writable { attach_shadow(task, mapping, Some(fd)) } else { Ok(mapping) };
         if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, Mapping::is_free)) {
             turn::table_full(task, Table::Mappings);
@@ -158,10 +170,22 @@ fn attach_shadow(task: &mut Task, mut mapping: Mapping, fd: Option<Fd>) -> Resul
     mapping.shadow = limits::without_memory_limits(map_shadow)?;
     mapping.watch_id = register_with_harness(task, mapping, fd);
 
-    for_each_suspect_page(task, mapping, |_, page_offset, shadow_page| match fd {
-        // Prefer `pread`, because a read through the mapping would fill a hole in the file.
-        Some(fd) => _ = real::pread(fd, shadow_page, mapping.offset + page_offset),
-        None => _ = mapping.start.element(page_offset).read(shadow_page),
+    task.files.set_mapped_writable(mapping.inode);
+    // A store of unchanged bytes would rescue a page that a failed sync dropped, but no comparison can see it. So
+    // assume that the program stores to every page.
+    let dirties_pages = task.has_fix(Fix::RealisticFailures) && mapping.seen_errors != 0;
+
+    for_each_suspect_page(task, mapping, |task, page_offset, shadow_page| {
+        let file_offset = mapping.offset + page_offset;
+        match fd {
+            // Prefer `pread`, because a read through the mapping would fill a hole in the file.
+            Some(fd) => _ = real::pread(fd, shadow_page, file_offset),
+            None => _ = mapping.start.element(page_offset).read(shadow_page),
+        }
+        if dirties_pages && let Some(first_byte) = shadow_page.get(..1) {
+            let fields = [mapping.inode, file_offset as u64, 0];
+            record::push_without_mmap_check(task, Kind::WriteThroughMemory, fields, &[first_byte]);
+        }
     });
     drop_page_table_entries(&mut mapping);
     Ok(mapping)
@@ -388,10 +412,24 @@ fn sync_mappings(task: &mut Task, mut range: Bytes) -> Result<()> {
         let has_work = true;
         record::wait_for_sync(task, has_work);
         record::apply_disk_faults(task, mapping.inode, Affected::Sync)?;
+        report_failed_sync(task, mapping)?;
         record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
         (_, range) = range.split(mapping.start.address() + mapping.length - address);
     }
     Ok(())
+}
+
+/// Fails once with `EIO` if a failed sync of a descriptor has dropped data since the file was mapped.
+fn report_failed_sync(task: &mut Task, synced: Mapping) -> Result<()> {
+    let errors = u64::from(record::file_metadata(task, synced.inode).errors);
+    if errors == synced.seen_errors {
+        return Ok(());
+    }
+    let is_synced = |mapping: &Mapping| !mapping.is_free() && mapping.start.address() == synced.start.address();
+    if let Some(index) = task.local.mappings.iter().position(is_synced) {
+        task.local.mappings[index].seen_errors = errors;
+    }
+    Err(EIO)
 }
 
 /// Forwards `munmap`, after recording any writes through the range and removing it from the shim's tables.

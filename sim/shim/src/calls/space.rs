@@ -13,7 +13,7 @@ use super::{
     maps,
 };
 use crate::{
-    kernel::{fault::Effect, record::Kind},
+    kernel::{failable::FAILED_WRITE_NOTE, fault::Effect, record::Kind},
     prelude::*,
 };
 
@@ -128,12 +128,13 @@ pub fn admit_write(task: &mut Task, fd: Fd, stat: &Stat, offset: Option<usize>, 
     let mut length = length;
     if let Some(full) = task.kernel.pace.failable_calls.full_file
         && full.inode == stat.st_ino
-        && task.now_ns() <= full.until_ns
+        && full.pid == task.process().pid
         && length > 0
     {
         length = length.min(full.end.saturating_sub(write_offset(fd, stat, offset, flags)?) as usize);
         if length == 0 {
             task.kernel.pace.failable_calls.full_file = None;
+            record::push(task, Kind::Note, record::NO_FIELDS, &[FAILED_WRITE_NOTE.as_bytes()]);
             return Err(ENOSPC);
         }
     }

@@ -13,6 +13,10 @@ pub const INODE_SUBJECT_PREFIX: &str = "//inode ";
 /// The prefix of the text with which the shim reports that it made a sync fail. The file's inode follows.
 pub const FAILED_SYNC_NOTE_PREFIX: &str = "\0failed sync ";
 
+/// The text with which the shim reports that it made the rest of an injected short write fail.
+#[doc(hidden)]
+pub const FAILED_WRITE_NOTE: &str = "\0failed write";
+
 /// A kind of system call that can fail even on a healthy machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -96,8 +100,8 @@ pub(crate) struct FullFile {
     pub inode: u64,
     /// The file offset at which writes stop.
     pub end: u64,
-    /// The simulated time after which the file can grow again, even if no write has failed.
-    pub until_ns: u64,
+    /// The process whose write was cut short. Others are not affected, so the failure does not outlive a restart.
+    pub pid: u32,
 }
 
 /// The short period after an injected call failure in which the same thread's fallback calls also fail.

@@ -161,15 +161,16 @@ impl<'a> Candidate<'a> {
 
     /// Describes an `fsync` or `fdatasync`.
     fn for_sync(task: &Task, fd: Fd, buffer: &'a mut [u8]) -> Option<Self> {
-        let failure = Failure::DropsWrites { inode: real::fstat(fd).ok()?.st_ino, fd: Some(fd) };
+        let failure = Failure::DropsWrites { inode: real::fstat(fd).ok()?.st_ino, fd };
         Some(Self { failure, ..Self::for_fd(task, fd, Failable::Sync, EIO, buffer)? })
     }
 
     /// Describes an `msync`, which would fail at the first file in its range. Only the harness knows that file's path.
+    /// It drops no data, because the shim cannot see whether the program stores the same bytes again.
     fn for_msync(task: &Task, range: Bytes, buffer: &'a mut [u8]) -> Option<Self> {
         let inode = maps::first_synced_inode(task, range)?;
         let subject = real::format(&mut buffer[..32], format_args!("{INODE_SUBJECT_PREFIX}{inode}")).to_bytes();
-        Some(Self { kind: Failable::Sync, subject, failure: Failure::DropsWrites { inode, fd: None } })
+        Some(Self { kind: Failable::Sync, subject, failure: Failure::Returns(Err(EIO)) })
     }
 
     /// Describes an `accept` on a TCP socket, which would fail as if the machine had too many open files.
