@@ -310,6 +310,9 @@ pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     if !mask.is_empty() {
         result.change_texts(&|text| mask.hide(text));
     }
+    if let Some(written) = &mut result.written {
+        written.limit_saved(mask.saved_hashes(&plan.setup));
+    }
     result
 }
 

@@ -20,8 +20,8 @@ const TOTAL_KEY: &str = "all";
 /// Stands in for the label if the bytes differ, but no part shows where.
 const UNKNOWN_LABEL: &str = "a program";
 
-/// The number of hex digits that a plan saves of a part's hash. A part may consist of nothing but a password, and the
-/// full hash would let a reader of the plan verify a guess.
+/// The number of hex digits that a plan saves of a shortened hash. The hash function is invertible, so a full hash can
+/// reveal eight of the written bytes.
 const SAVED_DIGITS: usize = 4;
 
 /// The most labels that a message lists. One different byte often spreads to many places.
@@ -32,24 +32,55 @@ const LABELS_SHOWN: usize = 4;
 #[non_exhaustive]
 pub struct WrittenBytes {
     /// The hash of all bytes. It alone decides whether two runs differ.
+    ///
+    /// If it comes from a plan, it may be only a prefix, or empty.
     total: String,
     /// A hash for each label, such as `etcd on db-1 to /disk/wal`. If it comes from a plan, it is only a prefix.
     parts: BTreeMap<String, String>,
+    /// How much of these hashes a plan may store.
+    saved: SavedHashes,
+}
+
+/// How much a plan stores of the hashes of written bytes, which may depend on values that the plan withholds.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SavedHashes {
+    /// The total, and a prefix of each part's hash.
+    All,
+    /// Only a prefix of the total. Prefixes of the parts would add up to enough bits to identify a value.
+    ShortTotal,
+    /// No hash, so a replay cannot compare the bytes.
+    Nothing,
 }
 
 impl WrittenBytes {
     /// Stores the hash of all bytes, and the hashes of the labelled parts.
     pub fn new(total: u64, parts: BTreeMap<String, u64>) -> Self {
         let parts = parts.into_iter().map(|(label, hash)| (label, format!("{hash:016x}"))).collect();
-        Self { total: format!("{total:016x}"), parts }
+        Self { total: format!("{total:016x}"), parts, saved: SavedHashes::All }
+    }
+
+    /// Limits what a plan stores. Comparisons between two runs still use all hashes.
+    #[doc(hidden)]
+    pub fn limit_saved(&mut self, saved: SavedHashes) {
+        self.saved = saved;
+    }
+
+    /// Whether these hashes come from a plan that left them out to protect a secret.
+    pub(crate) fn is_withheld(&self) -> bool {
+        self.total.is_empty()
     }
 
     /// Returns the labels of the parts in which two runs differ. The result is empty only if they wrote the same bytes,
     /// or if one of them has no hashes. Only `first` may come from a plan.
     pub(crate) fn differing_labels(first: Option<&Self>, second: Option<&Self>) -> Vec<String> {
-        let Some((first, second)) = first.zip(second).filter(|(first, second)| first.total != second.total) else {
+        let Some((first, second)) = first.zip(second).filter(|(first, second)| !second.total.starts_with(&first.total))
+        else {
             return Vec::new();
         };
+        if first.total.len() <= SAVED_DIGITS {
+            return vec![UNKNOWN_LABEL.to_owned()];
+        }
         let mut labels: BTreeSet<&String> = first.parts.keys().chain(second.parts.keys()).collect();
         labels.retain(|label| match (first.parts.get(*label), second.parts.get(*label)) {
             (Some(first), Some(second)) => !second.starts_with(first),
@@ -90,13 +121,21 @@ impl WrittenBytes {
         }
         let total =
             parts.remove(TOTAL_KEY).ok_or_else(|| spot.wrong_value(format!("it needs the key `{TOTAL_KEY}`")))?;
-        Ok(Some(Self { total, parts }))
+        Ok(Some(Self { total, parts, saved: SavedHashes::All }))
     }
 
     /// Appends the `[recorded.written]` table to plan text that ends with `[recorded]`.
     pub(crate) fn write(&self, out: &mut String) {
         out.push_str("\n[recorded.written] # hashes of the bytes that the programs wrote\n");
-        out.push_str(&format!("{TOTAL_KEY} = \"{}\"\n", self.total));
+        let digits = match self.saved {
+            SavedHashes::All => self.total.len(),
+            SavedHashes::ShortTotal => SAVED_DIGITS,
+            SavedHashes::Nothing => 0,
+        };
+        out.push_str(&format!("{TOTAL_KEY} = \"{:.digits$}\"\n", self.total));
+        if self.saved != SavedHashes::All {
+            return;
+        }
         for (label, hash) in &self.parts {
             out.push_str(&format!("{} = \"{hash:.SAVED_DIGITS$}\"\n", quoted(label)));
         }

@@ -6,7 +6,7 @@
 use std::{cmp::Reverse, collections::BTreeSet, fs, path::Path};
 
 use compose::Reference;
-use harness::verdict::normal;
+use harness::{plan::written::SavedHashes, verdict::normal};
 use serde::{Deserialize, Serialize};
 
 use super::Secret;
@@ -31,6 +31,9 @@ const UNDECLARED_BYTES_MIN: usize = 6;
 
 /// The minimum length at which the beginning of a secret is masked if it ends a line or a truncated text.
 const TRUNCATED_BYTES_MIN: usize = 5;
+
+/// The length from which a secret that mixes letters and digits counts as a generated token, which nobody can guess.
+const UNGUESSABLE_BYTES_MIN: usize = 20;
 
 /// Replaces a system's secrets with `*` in the output of its runs. It contains the secrets themselves.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -104,6 +107,19 @@ impl Mask {
         self.secrets.push(Secret { is_declared: is_declared && !value.contains("://"), value });
     }
 
+    /// Returns how much a plan of `system` may store of the hashes of written bytes. A program may write any value that
+    /// the plan withholds, in any encoding.
+    pub(crate) fn saved_hashes(&self, system: &SystemFile) -> SavedHashes {
+        let has_references = || !super::find_references(&system.text, Path::new(&system.directory)).is_empty();
+        if self.secrets.iter().any(|secret| secret.is_declared && is_guessable(&secret.value)) {
+            SavedHashes::Nothing
+        } else if !self.is_empty() || system.shell().is_some() || has_references() {
+            SavedHashes::ShortTotal
+        } else {
+            SavedHashes::All
+        }
+    }
+
     /// Whether the system has no secrets to mask.
     pub fn is_empty(&self) -> bool {
         self.texts.is_empty()
@@ -159,6 +175,12 @@ impl Mask {
             None => segment.to_owned(),
         }
     }
+}
+
+/// Whether a secret may be a password that a person chose, as opposed to a generated token.
+fn is_guessable(secret: &str) -> bool {
+    let is_mixed = secret.contains(|c: char| c.is_ascii_digit()) && secret.contains(char::is_alphabetic);
+    secret.len() < UNGUESSABLE_BYTES_MIN || !is_mixed || secret.contains(' ')
 }
 
 /// Returns the strings to mask for one compose variable. If its name marks it as a secret, these are the value and its

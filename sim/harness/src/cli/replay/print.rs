@@ -99,6 +99,9 @@ impl ReplayedRun<'_> {
         let indented = |sentence: &String| format!("  {}\n", inline(sentence));
 
         let mut text: String = differences.iter().map(indented).collect();
+        if self.differences.is_some() && plan.written.as_ref().is_some_and(|written| written.is_withheld()) {
+            text.push_str("  written bytes were not compared, because their hash could reveal a password\n");
+        }
         text.extend(outdated.iter().map(indented));
         text.extend(changed.iter().take(CHANGES_SHOWN).map(indented));
         if changed.len() > CHANGES_SHOWN {
@@ -112,7 +115,10 @@ impl ReplayedRun<'_> {
             let times = if has_changed_inputs { Vec::new() } else { plan.changed_times() };
             text.extend(times.iter().map(indented));
             if plan.system.needs_system_file && !has_changed_inputs && listing.is_empty() && times.is_empty() {
-                text.push_str("  no file that the run used has changed, but a new one can change a run, such as a cache of Python\n");
+                text.push_str(
+                    "  no file that the run used has changed; possible causes are a secret with another value,\n  \
+                     a file's time, uninitialised memory, `rdrand`, or a new file such as a cache of Python\n",
+                );
             }
         }
 
