@@ -22,7 +22,8 @@ int main(int argc, char **argv) {
     }
     write(file, buffer, sizeof buffer);
     sync();
-    usleep(500000);
+    // The steps begin after one second.
+    usleep(1500000);
 
     int other = open("/disk/data", O_RDWR);
     int target = open("/disk/target", O_RDWR | O_CREAT, 0644);

@@ -31,7 +31,7 @@ fn a_failure_with_different_bytes_counts_but_is_not_as_recorded() {
 
     let replayed = expect(folder.outcome(&["replay", PLAN]), 5, &[Not(&AS_RECORDED)]);
     assert_eq!(replayed.run()["trace"], found.run()["trace"]);
-    assert!(replayed.json["plans"][0]["differences"].to_string().contains("different bytes"), "{replayed}");
+    assert!(replayed.json["plans"][0]["differences"].to_string().contains("leak on test to /disk/"), "{replayed}");
 }
 
 #[test]
@@ -62,9 +62,10 @@ fn a_plan_stores_no_hash_of_a_password_and_four_digits_for_a_token() {
     for (secret, digits, status, hint) in
         [("hunter2", 0, 0, "were not compared"), ("k2Jd8sLq0Zx7Vb4Nm1Rt6Yw3", 4, 5, "a secret with another value")]
     {
-        let folder = Folder::new("[test]\ncommand = 'printenv DB_PASSWORD >/tmp/copy; false'\ndelay = '0s'");
+        let folder = Folder::new("");
+        folder.write("test.sh", "printenv DB_PASSWORD >/tmp/copy; false");
         let run = |arguments: &[&str], value: &str| Folder::finish(folder.command(arguments).env("DB_PASSWORD", value));
-        expect(run(&["run", "system.toml", "--seed", "1"], secret), 1, &[]);
+        expect(run(&["test", "--seed", "1", "--", "sh", "test.sh"], secret), 1, &[]);
 
         let plan = std::fs::read_to_string(folder.path(PLAN)).expect("the plan was saved");
         let (_, rest) = plan.split_once("[recorded.written]").expect("the plan has the table");
