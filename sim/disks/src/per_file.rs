@@ -17,7 +17,8 @@ impl Disk {
     /// Draws which items survive, with a stream for each file. The file system can leave the result behind.
     #[doc(hidden)]
     pub fn draw_per_file(&self, items: &[Item], model: DiskModel, seed: Seed) -> Vec<bool> {
-        let mode = seed.split("mode").stream().below(LOSS_MODES);
+        // This is the first number, as in `draw`, so both choose the same mode for a seed.
+        let mode = seed.stream().below(LOSS_MODES);
         let files = self.items_by_file(items, seed.split("files"));
         let can_end_journal = |item: &Item| item.is_journaled() && item.operation > self.committed;
 

@@ -28,10 +28,6 @@ pub const SHORT: &str = "\nx-reenact: {run: {time: 4s, recovery: 5s}}\n";
 
 const POWER_LOSS: &str = "{ at = '2s', do = 'power-loss', node = 'db' }";
 
-/// A single power loss may happen to keep the last write of every key.
-const POWER_LOSSES: &str =
-    "{ at = '1s', do = 'power-loss', node = 'db' }, { at = '3s', do = 'power-loss', node = 'db' }";
-
 /// A compose file whose only service runs a script, and then a server.
 pub fn script(script: &str, more: &str) -> String {
     let entrypoint = json!(["sh", "-c", format!("{script}; exec keeper serve log").replace('$', "$$")]);
@@ -43,9 +39,9 @@ fn a_power_loss_takes_what_a_program_in_an_image_has_not_synced() {
     let folder = image::folder(&[]);
     let with = |keys: &str| format!("services:\n  db: {{image: target/db.tar, {keys}}}{CLIENT}");
     for volumes in ["", "volumes: [/var/lib/db]"] {
-        expect(folder.compose(&with(volumes), POWER_LOSSES), 0, &[Checked("acknowledged")]);
+        expect(folder.compose(&with(volumes), POWER_LOSS), 0, &[Checked("acknowledged")]);
         expect(
-            folder.compose(&with(&format!("command: log --lazy, {volumes}")), POWER_LOSSES),
+            folder.compose(&with(&format!("command: log --lazy, {volumes}")), POWER_LOSS),
             1,
             &[Fingerprint("acknowledged/")],
         );
@@ -89,7 +85,7 @@ fn a_report_hides_a_secret_before_it_shortens_a_log_line() {
         "environment": {"PASSWORD": "${DB_PASSWORD}"},
     });
     expect(
-        folder.compose(&format!("services:\n  db: {service}{CLIENT}"), POWER_LOSSES),
+        folder.compose(&format!("services:\n  db: {service}{CLIENT}"), POWER_LOSS),
         1,
         &[Fingerprint("acknowledged/")],
     );
