@@ -18,7 +18,7 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 /// The files that may have global state: programs, and code that changes the whole process, such as
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` and
 /// `sharing.rs` keep results that are the same whichever run has made them.
-const GLOBAL_STATE: [&str; 14] = [
+const GLOBAL_STATE: [&str; 16] = [
     "sim/src/allocator.rs",
     "sim/src/fork.rs",
     "failpoints/src/mutation.rs",
@@ -30,6 +30,9 @@ const GLOBAL_STATE: [&str; 14] = [
     "sim/harness/src/cli/activity.rs",
     "sim/harness/src/cli/campaign/interrupt.rs",
     "sim/seeds/src/redraw.rs",
+    // These belong to one simulated process, and assembly code must be able to find them.
+    "sim/shim/src/counter/copy.rs",
+    "sim/shim/src/counter/scratch.rs",
     "sim/shim/src/frames.rs",
     "sim/src/entropy.rs",
     "sim/src/panics.rs",

@@ -1,9 +1,9 @@
 //! Advances simulated time for a *busy* process, which neither blocks nor makes progress.
 //!
-//! A short computation takes no simulated time. A goroutine that allocates in a loop causes only the Go runtime's own system
-//! calls, so the clock would almost stand still, and a timer that should end the loop would never fire. This module
-//! therefore makes such a process sleep, to stand in for the time that its computation takes. All of its rules depend
-//! only on the seed and on the run so far.
+//! A short computation takes no simulated time. A goroutine that allocates in a loop causes only the Go runtime's own
+//! system calls, so the clock would almost stand still, and a timer that should end the loop would never fire. This
+//! module therefore makes such a process sleep, to stand in for the time that its computation takes. All of its rules
+//! depend only on the seed and on the run so far.
 //!
 //! [`after_call`] also handles the simpler case of a single thread that polls with system calls.
 

@@ -75,7 +75,7 @@ struct Stepping {
     then: Action,
 }
 
-/// What the counter does with a thread after its single steps.
+/// The action that the counter takes after a thread's single steps.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
     Continue,

@@ -15,6 +15,7 @@ use super::{used::RunNotes, world::World};
 use crate::spec::{Installed, kernel, knobs};
 
 /// Turns on the counter where the plan asks for it. Call it before the first program starts.
+#[expect(clippy::print_stderr, reason = "the log goes to standard error")]
 pub(super) fn configure(world: &mut World<'_>, options: &RunOptions) {
     if world.system().test.is_some() {
         let test_machine = if world.system().has_servers() { world.machines().client(0) } else { 0 };

@@ -1,4 +1,5 @@
-//! Checks the jump counter: programs run unchanged from its copy, polling loops repeat, and generated code is preempted.
+//! Checks the jump counter: programs run unchanged from its copy, polling loops repeat, and generated code is
+//! preempted.
 
 use std::{fs, process::Command};
 

@@ -36,7 +36,7 @@ const LOOKUP_FALLBACK_CALLS: u32 = 48;
 /// The simulated time after an injected failure during which a library's fallbacks also fail.
 const FALLBACK_WINDOW_NS: u64 = 10_000_000;
 
-/// What happens to a system call that is made to fail.
+/// The way in which a system call is made to fail.
 #[derive(Clone, Copy)]
 enum Failure {
     /// The call only returns this result. It is an error, except that `brk` returns the old heap end.

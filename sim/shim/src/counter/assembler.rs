@@ -1,4 +1,5 @@
-//! Appends x86-64 instructions to a buffer from which they are executed. None of them changes the flags.
+//! Appends x86-64 instructions to a buffer from which they are executed. The methods for particular
+//! instructions all leave the flags alone.
 
 use super::scratch::Variable;
 

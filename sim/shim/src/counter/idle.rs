@@ -51,7 +51,7 @@ impl TouchedWord {
     }
 }
 
-/// What a [`Probe`] knows after a step.
+/// The result of a [`Probe`] after one step.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Finding {
     /// The thread must make another step.
@@ -100,8 +100,8 @@ impl Probe {
         let Some(address) = address else { return Some(()) };
         let segment_base = match instruction.segment {
             None => 0,
-            // SAFETY: the call writes one word.
             Some(FS_PREFIX) => {
+                // SAFETY: the call writes one word.
                 unsafe { real::call_with_output(|base| sys!(__NR_arch_prctl, ARCH_GET_FS, base)) }.ok()?
             }
             Some(_) => return None,

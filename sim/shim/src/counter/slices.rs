@@ -74,8 +74,8 @@ pub fn on_call(task: &mut Task) {
     *task.schedule().silent_ticks() = 0;
 }
 
-/// Decides whether to probe the thread for an idle loop at the end of this slice. That is worthwhile only if it was idle
-/// before, or if an earlier slice ended with the same registers.
+/// Decides whether to probe the thread for an idle loop at the end of this slice. That is worthwhile only if it was
+/// idle before, or if an earlier slice ended with the same registers.
 pub fn should_probe(task: &mut Task) -> bool {
     let hash = idle::hash_registers(&task.context().registers);
     let computation = computation(task);

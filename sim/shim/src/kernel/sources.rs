@@ -49,8 +49,8 @@ impl Seeds {
     /// The clock and the ports get the seed zero, so they vary only if they are reseeded. A system file promises the
     /// date at which the clocks start, and a random ephemeral port could take the fixed port of a server.
     ///
-    /// The disks get the run's own seed, as in earlier kernel versions. A plan that moves to this version thus keeps the
-    /// mode of each power loss, such as losing everything.
+    /// The disks get the run's own seed, as in earlier kernel versions. A plan that moves to this version thus keeps
+    /// the mode of each power loss, such as losing everything.
     pub fn new(run_seed: u64) -> Self {
         let mut seeds = core::array::from_fn(|source| split(run_seed, source as u64));
         seeds[Source::Clock as usize] = 0;

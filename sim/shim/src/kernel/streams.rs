@@ -66,7 +66,7 @@ pub(super) struct ThreadStreams {
     bytes: Random,
 }
 
-/// What a `clone` call creates.
+/// The kind of child that a `clone` call creates.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Child {
     Thread,

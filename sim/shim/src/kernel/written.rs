@@ -43,7 +43,7 @@ pub struct Part {
     pub host: u32,
     /// The writer's executable.
     pub executable: ExecutableName,
-    /// What it wrote to.
+    /// The destination of the writes.
     pub destination: Destination,
     /// Whether the writes are left out of all hashes.
     pub(crate) is_ignored: bool,

@@ -39,8 +39,7 @@ fn the_decoder_agrees_with_iced_on_real_runtimes() {
         while let Some(code) = file[position..].first_chunk() {
             position += compare(code).inspect(|_| count += 1).unwrap_or(1);
         }
-        println!("{}: {count} instructions", path.display());
-        assert!(count > 1000);
+        assert!(count > 1000, "{}", path.display());
     }
 }
 
