@@ -1,4 +1,5 @@
-// Loops that make hardly any system call. Each one ends on Linux, except for `computes`, `beside` and `rarely`.
+// Loops that make hardly any system call. Each one ends on Linux, except for `computes`, `beside`, `rarely`
+// and `faults`.
 #define _GNU_SOURCE
 #include <pthread.h>
 #include <sched.h>
@@ -52,10 +53,21 @@ __attribute__((noinline)) void count_beside_thread(int waits) {
     pause();
 }
 
+__attribute__((noinline)) void count_in_handler(int signal) {
+    for (volatile int count = 0; count < signal; count++) {}
+}
+
+// Each attempt counts as a whole time slice, but faults at once, so the limit of ticks is cheap to reach.
+static void fault_for_ever(void) {
+    signal(SIGSEGV, count_in_handler);
+    __asm__ volatile("rep stosb" : : "D"(0L), "c"(1L << 30));
+}
+
 int main(int count, char **words) {
     const char *loop = words[count - 1];
     if (!strcmp(loop, "calibrates")) return calibrates();
     if (!strcmp(loop, "computes")) count_for_ever();
+    if (!strcmp(loop, "faults")) fault_for_ever();
     if (!strcmp(loop, "rarely")) count_with_rare_calls();
     if (!strcmp(loop, "beside") || !strcmp(loop, "waits")) count_beside_thread(loop[0] == 'w');
     signal(SIGALRM, ring);

@@ -61,8 +61,14 @@ fn a_loop_with_rare_calls_does_not_stop_the_clock() {
 }
 
 #[test]
-#[ignore = "slow: it computes for a minute"]
 fn a_server_that_loops_for_ever_after_it_was_ready_is_a_failure() {
+    with_program().expect(&looping("faults"), "", 1, All(&[Class("liveness"), Quotes("`count_in_handler`")]));
+}
+
+#[test]
+#[ignore = "night: it computes for two minutes"]
+fn a_server_that_counts_for_ever_beside_another_thread_is_a_failure() {
+    with_program().on_kernel(3).expect(&looping("beside"), "", 1, Class("liveness"));
     with_program().expect(&looping("beside"), "", 1, All(&[Class("liveness"), Quotes("`count_beside_thread`")]));
 }
 
