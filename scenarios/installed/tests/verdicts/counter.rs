@@ -37,8 +37,9 @@ fn unusual_code_behaves_as_on_linux() {
 
 #[test]
 fn polling_loops_end_and_repeat() {
-    let folder =
-        with_polls(&test_file("./polls count && ./polls fill && ./polls lock && ./polls minutes && ./polls work"));
+    let folder = with_polls(&test_file(
+        "./polls count && ./polls fill && ./polls mutex && ./polls lock && ./polls minutes && ./polls work",
+    ));
     expect(folder.line("run system.toml --seeds 1..2"), 0, &[Passed(2)]);
     expect(folder.run(&["determinism", "system.toml", "--seeds", "1..2"]), 0, &[]);
 }

@@ -11,6 +11,7 @@
 
 static atomic_int stop, lock;
 static volatile long rounds;
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 
 static void *count(void *unused) {
     while (!stop) rounds++;
@@ -34,6 +35,30 @@ static void *work(void *unused) {
     rounds = 10000000L << 8;
     __asm__ volatile("1: subq $256, %0; jnz 1b" : "+m"(rounds));
     return unused;
+}
+
+// It holds the mutex for half of its ticks.
+static void *poll_under_mutex(void *length) {
+    while (!stop) {
+        pthread_mutex_lock(&mutex);
+        for (volatile long tick = 0; tick < (long)length; tick++) rounds++;
+        pthread_mutex_unlock(&mutex);
+        for (volatile long tick = 0; tick < (long)length; tick++) rounds++;
+    }
+    return 0;
+}
+
+static void take_mutex_from_poller(long length) {
+    pthread_t thread;
+    stop = 0;
+    pthread_create(&thread, 0, poll_under_mutex, (void *)length);
+    usleep(1000);
+    long before = rounds;
+    pthread_mutex_lock(&mutex);
+    assert(rounds - before < 8000000);
+    stop = 1;
+    pthread_mutex_unlock(&mutex);
+    pthread_join(thread, 0);
 }
 
 static void *fill(void *unused) {
@@ -66,6 +91,9 @@ int main(int words_count, char **words) {
     if (!strcmp(name, "count")) stop_after(count, 5000);
     if (!strcmp(name, "lock")) stop_after(wait_with_lock, 100000000);
     if (!strcmp(name, "fill")) stop_after(fill, 5000);
+    if (!strcmp(name, "mutex")) {
+        for (long length = 100; length < 140; length++) take_mutex_from_poller(length);
+    }
     if (!strcmp(name, "short")) stop_after(wait_for_stop, 50000);
     if (!strcmp(name, "minutes")) stop_after(wait_for_stop, 600000000);
     if (!strcmp(name, "forever")) wait_for_stop(0);

@@ -5,12 +5,15 @@
 
 use super::idle::{self, Probe};
 use crate::{
-    kernel::counter::{CounterEnd, ENDLESS_TICKS, TICK_NS},
+    kernel::{
+        counter::{CounterEnd, ENDLESS_TICKS, TICK_NS},
+        random::Random,
+    },
     prelude::*,
 };
 
-/// The length of the slice that starts at a system call. It is also the longest one.
-const FIRST_SLICE_TICKS: u64 = 1 << 18;
+/// The length of the longest slice.
+const SLICE_TICKS_MAX: u64 = 1 << 18;
 
 /// The longest slice while other threads of the machine compute too. They may be waiting for each other, and each
 /// handover then costs a slice.
@@ -47,7 +50,7 @@ pub struct Computation {
 impl Computation {
     /// The state right after a system call.
     pub const NEW: Self = Self {
-        slice_ticks: FIRST_SLICE_TICKS,
+        slice_ticks: SLICE_TICKS_MAX,
         used_ticks: 0,
         ticks_until_probe: FIRST_PROBE_TICKS,
         failed_probes: 0,
@@ -72,6 +75,10 @@ pub fn on_call(task: &mut Task) {
     let ticks = core::mem::replace(computation(task), Computation::NEW).used_ticks;
     task.schedule().work((ticks - ticks % CHARGED_TICKS_UNIT) * TICK_NS);
     *task.schedule().silent_ticks() = 0;
+
+    // With a fixed length, a poller that wakes the waiter for its lock could stop inside that lock every time.
+    let cpu_ns = task.kernel.schedule.worked_ns(task.kernel.schedule.holder, false);
+    computation(task).slice_ticks -= Random::new(cpu_ns).below(SLICE_TICKS_MAX / 2);
 }
 
 /// Decides whether to probe the thread for an idle loop at the end of this slice. That is worthwhile only if it was
@@ -113,7 +120,7 @@ pub fn end_slice(task: &mut Task) {
     computation(task).idle_ns = 0;
     end_run_if_endless(task, ticks);
 
-    let longest = if task.schedule().is_cpu_taken() { CONTENDED_SLICE_TICKS } else { FIRST_SLICE_TICKS };
+    let longest = if task.schedule().is_cpu_taken() { CONTENDED_SLICE_TICKS } else { SLICE_TICKS_MAX };
     computation(task).slice_ticks = longest - task.schedule().below(longest as usize * 3 / 4) as u64;
     call_log::transcribe_slice(task, ticks);
     let until_ns = task.schedule().take_cpu(ticks * TICK_NS);
