@@ -63,7 +63,8 @@ fn a_field_that_a_restart_a_rollback_or_an_admin_command_loses_is_found() {
         ),
         (
             "lazy",
-            "{ after = 1, do = 'power-loss', node = 'db', disk = 'posix' }",
+            // This draw loses all unsynced writes.
+            "{ after = 1, do = 'power-loss', node = 'db', disk = 'posix', draw = 5 }",
             Fingerprint("survives/lost/state: colour"),
         ),
     ] {
