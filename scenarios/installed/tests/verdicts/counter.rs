@@ -7,6 +7,7 @@ use crate::{
     folder::Folder,
     functions::compile,
     outcome::{
+        AS_RECORDED,
         Sign::{Cause, Passed},
         expect,
     },
@@ -68,7 +69,7 @@ fn a_saved_plan_records_whether_its_run_started_again_with_the_counter() {
         let path = found.run()["plan"].as_str().unwrap_or_else(|| panic!("{}", found.run()));
         let plan = fs::read_to_string(folder.path(path)).unwrap();
         assert_eq!(plan.contains("\"count-jumps\" = true"), is_recorded, "{plan}");
-        let replayed = expect(folder.outcome(&["replay", path]), 1, &[]);
+        let replayed = expect(folder.outcome(&["replay", path]), 0, &[AS_RECORDED]);
         assert_eq!(replayed.run()["trace"].as_str().unwrap(), found.run()["trace"]);
     }
 }

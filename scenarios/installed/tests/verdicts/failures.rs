@@ -78,8 +78,9 @@ fn each_kind_of_differing_line_is_a_failure() {
     let system = "[node.db]\ncommand = '/here/keeper records lazy'\n[run]\nrecovery = '3s'\n\
                   [workload.operations]\napply = './keeper apply $NODE'\ngenerate = 'echo put c size=1'\n\
                   [invariant.state]\ncommand = './keeper fields $NODE'\nholds = 'survives'\n";
+    // This draw loses all unsynced writes.
     let steps = "{ at = '0s', do = 'apply', operations = ['put a colour=red size=1'] }, \
-                 { after = 1, do = 'power-loss', node = 'db', disk = 'posix' }";
+                 { after = 1, do = 'power-loss', node = 'db', disk = 'posix', draw = 5 }";
     let run = replay(&Folder::new(""), system, steps);
     assert_eq!(run["failures"].as_array().map(Vec::len), Some(2), "{run:#}");
     for (position, kind) in ["colour", "size"].into_iter().enumerate() {

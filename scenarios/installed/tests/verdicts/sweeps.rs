@@ -12,7 +12,8 @@ use crate::{
     wording,
 };
 
-const SWEEP: &str = "{ at = '2s', do = 'sweep', states = 6 }";
+/// By this time, the client has written often enough for six states, so one of them loses a write.
+const SWEEP: &str = "{ at = '2900ms', do = 'sweep', states = 6 }";
 
 fn folder() -> Folder {
     Folder::with_knobs("time = '3s', sync-time = '2ms', settled = true")
