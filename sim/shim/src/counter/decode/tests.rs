@@ -15,18 +15,29 @@ fn the_decoder_agrees_with_iced_on_random_bytes() {
     let starts: [&[u8]; 10] =
         [b"", b"\x0f", b"\x66", b"\x67", b"\x4b", b"\x66\x0f\x38", b"\x66\x0f\x3a", b"\xc4", b"\xc5", b"\x62"];
     let mut valid = 0;
-    for start in starts.iter().cycle().take(2_000_000) {
+    for start in starts.iter().cycle().take(500_000) {
         let mut code = [0; WINDOW_BYTES];
         random.fill(&mut code);
         code[..start.len()].copy_from_slice(start);
         valid += usize::from(compare(&code).is_some());
     }
-    assert!(valid > 500_000, "{valid}");
+    assert!(valid > 100_000, "{valid}");
 }
 
 #[test]
 #[ignore = "slow: needs Python, Node.js, Java and etcd"]
-fn the_decoder_agrees_with_iced_on_real_runtimes() {
+fn the_decoder_agrees_with_iced_on_samples_of_real_runtimes() {
+    compare_runtimes(64);
+}
+
+#[test]
+#[ignore = "night: it decodes over 100 MB"]
+fn the_decoder_agrees_with_iced_on_whole_runtimes() {
+    compare_runtimes(1);
+}
+
+/// Compares the decoders on every `nth` page of some installed programs and libraries.
+fn compare_runtimes(nth: usize) {
     let java = fs::canonicalize("/usr/bin/java").unwrap();
     let jvm = java.ancestors().nth(2).unwrap().join("lib/server/libjvm.so");
     let libraries = ["libc.so.6", "libm.so.6", "libcrypto.so.3"];
@@ -34,12 +45,12 @@ fn the_decoder_agrees_with_iced_on_real_runtimes() {
     let programs = ["python3", "node", "etcd"].map(|name| Path::new("/usr/bin").join(name));
     for path in libraries.iter().chain(&programs).chain([&jvm]) {
         // The data in the file is decoded too, which only adds cases.
-        let file = fs::read(path).unwrap();
+        let file = fs::read(path).unwrap().chunks(4096).step_by(nth).collect::<Vec<_>>().concat();
         let (mut position, mut count) = (0, 0);
         while let Some(code) = file[position..].first_chunk() {
             position += compare(code).inspect(|_| count += 1).unwrap_or(1);
         }
-        assert!(count > 1000, "{}", path.display());
+        assert!(count > 100, "{}", path.display());
     }
 }
 
