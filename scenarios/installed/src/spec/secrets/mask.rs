@@ -32,7 +32,7 @@ const UNDECLARED_BYTES_MIN: usize = 6;
 /// The minimum length at which the beginning of a secret is masked if it ends a line or a truncated text.
 const TRUNCATED_BYTES_MIN: usize = 5;
 
-/// The length from which a secret that mixes letters and digits counts as a generated token, which nobody can guess.
+/// A secret with letters, digits and at least this length counts as a generated token, which is too long to guess.
 const UNGUESSABLE_BYTES_MIN: usize = 20;
 
 /// Replaces a system's secrets with `*` in the output of its runs. It contains the secrets themselves.
