@@ -49,8 +49,9 @@ fn a_flaky_test_is_a_plan_for_replay_shrink_enter_and_confirm() {
     expect(folder.run(&["replay", &plan]), 0, &[Prints("cat: result")]);
     // These seeds have delays after calls. `stalls` shrinks the other kinds.
     let mut busy =
-        [2, 5, 8, 14, 17, 20].into_iter().map(|seed| test(&folder, &format!("--seed {seed}"), "sh check.sh"));
-    let found = busy.find(|found| found.status == 1).expect("a busy host breaks the sleep");
+        [5, 14, 20, 2, 8, 17].into_iter().map(|seed| test(&folder, &format!("--seed {seed}"), "sh check.sh"));
+    // The status is also 1 if only the run on this host fails, but that leaves no plan.
+    let found = busy.find(|found| !found.runs.is_empty()).expect("a busy host breaks the sleep");
     let plan = found.run()["plan"].as_str().expect("it names the plan").to_owned();
     expect(folder.line(&format!("shrink {plan} -o target/small.toml")), 0, &[]);
     let delays = |plan: &str| {
