@@ -183,6 +183,8 @@ pub struct Job {
     /// The server exits that this run allows, because a control run showed that the server's own watchdog causes them
     /// while a thread is suspended. Each one is identified by its site, which is the last part of its fingerprint.
     watchdogs: Vec<String>,
+    /// Set in a control run that looks for an endless loop: the poll of the event loop at which it abandons the plan.
+    final_poll: Option<u64>,
     /// The instructions at which this run stalls no thread, because they access only private memory. An error means
     /// that the recording run that looks for them failed.
     private_places: Result<PrivateStallPoints, sharing::RecordingError>,
@@ -212,6 +214,7 @@ impl Job {
             expected_state: ExpectedState::default(),
             recovery_ns: None,
             watchdogs: Vec::new(),
+            final_poll: None,
             private_places: sharing::private_stall_points(plan, as_ordinary_user, limit),
         };
         job.expected_state = expected_state::find(plan, &job);
@@ -292,6 +295,7 @@ impl Job {
             Err(why) => return core::fail("machine", format!("the recording run of the test has no result: {why}")),
         }
         world.allow_watchdogs(&self.watchdogs);
+        world.computations().final_poll = self.final_poll;
         if self.as_ordinary_user {
             world.record_gap(CoverageGap::Root);
         }
@@ -332,6 +336,8 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
     }
 
     let (mut result, questions) = run_checked(plan, options, limit, None);
+    // The controls must be the same for a plan and for its saved form.
+    let plan = &jump_counter::plan_as_run(plan.clone(), used::RunNotes::from_result(&result).counts_all_jumps);
     if let Some(suspect) = questions.sweep_suspect {
         let run_power_loss =
             |loss: &sweeps::SweptPowerLoss| run_checked(&loss.to_ordinary_plan(plan), options, limit, Some(loss)).0;
@@ -377,10 +383,10 @@ fn run_checked(
     users::run_as_root_or_user(|as_ordinary_user| {
         let new_job =
             |plan: &_| Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, as_ordinary_user, limit) };
-        let (mut run, _) = run_allowing_watchdogs(plan, options, new_job);
+        let mut run = run_awaiting_loops(plan, options, new_job);
         if let Some(reseeded) = expected_state::find_reseeded(plan, &run.result, &new_job) {
             let new_reseeded_job = |plan: &_| expected_state::job_with_reseeded(plan, &reseeded, &new_job);
-            (run, _) = run_allowing_watchdogs(plan, options, new_reseeded_job);
+            run = run_awaiting_loops(plan, options, new_reseeded_job);
         }
         run.write_events(options);
         (run.result, run.questions)
@@ -399,6 +405,30 @@ pub fn run_with_recovery_time(plan: &Plan<Installed>, recovery: Nanos) -> RunRes
         (run.result, ())
     });
     result
+}
+
+/// Runs a plan. If it passes, but a thread was killed during a long computation, a control run stops before that
+/// kill and waits. If the computation turns out to be endless, that run replaces the first one.
+fn run_awaiting_loops(
+    plan: &Plan<Installed>,
+    options: &RunOptions,
+    new_job: impl Fn(&Plan<Installed>) -> Job,
+) -> CheckedRun {
+    let (run, watchdogs) = run_allowing_watchdogs(plan, options, &new_job);
+    if run.result.verdict.class.is_violation() {
+        return run;
+    }
+    for poll in &run.questions.polls_before_kills {
+        let job = Job { watchdogs: watchdogs.clone(), final_poll: Some(*poll), ..new_job(plan) };
+        let counted_all = true;
+        let control = job.run_isolated(&jump_counter::plan_as_run(plan.clone(), counted_all), options);
+        let control =
+            control.unwrap_or_else(|error| CheckedRun::without_verdict(error.check_name(), error.to_string()));
+        if control.questions.has_endless_loop || control.result.verdict.class == Class::Harness {
+            return control;
+        }
+    }
+    run
 }
 
 /// Runs a plan. If a program exits during a long hold (a suspended thread), and a control run attributes that exit to

@@ -184,9 +184,7 @@ impl Machine {
         self.memory.kernel().schedule.set_version(self.kernel_version);
         // A boot cannot start again, so it counts from the beginning.
         let schedule = &mut self.memory.kernel().schedule;
-        let has_counter = schedule.has_fix(version::Fix::JumpCounter);
-        schedule.counter.replaces_loop_rules = has_counter;
-        schedule.counter.counts_all = has_counter;
+        schedule.counter.counts_all = schedule.has_fix(version::Fix::JumpCounter);
         self.memory.files().clear();
         self.memory.kernel().schedule.now_ns = options.now_ns;
         self.set_owners(options.user)?;

@@ -17,5 +17,5 @@ use crate::prelude::*;
 
 /// Whether this run ends loops by these rules.
 pub fn apply(task: &Task) -> bool {
-    !task.kernel.schedule.counter.replaces_loop_rules
+    !task.has_fix(Fix::JumpCounter)
 }

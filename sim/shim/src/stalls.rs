@@ -11,7 +11,7 @@ use crate::{
     deadlines, delays,
     kernel::{
         random::Random,
-        stall_points::{Kind, Operand, StallPoint},
+        stall_points::{INSTRUCTION_POINTER, Kind, NO_REGISTER, Operand, StallPoint},
         stalls::{EntryKind, JournalEntry},
         trace::mix,
     },
@@ -180,12 +180,12 @@ fn at_pause(task: &mut Task) {
 
 /// Computes the address that an instruction's memory operand refers to: `base + index * scale + displacement`.
 fn effective_address(Operand { displacement, base, index, scale, .. }: Operand, registers: &Registers) -> usize {
-    let Registers { rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15, rip, .. } =
-        *registers;
-    // These are in x86 encoding order, followed by the values for `NO_REGISTER` and `INSTRUCTION_POINTER`.
-    let values = [rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15, 0, rip];
-    let scaled_index = values[usize::from(index)].wrapping_mul(scale.into());
-    values[usize::from(base)].wrapping_add(scaled_index).wrapping_add_signed(displacement as isize)
+    let value = |number: u8| match number {
+        NO_REGISTER => 0,
+        INSTRUCTION_POINTER => registers.rip,
+        _ => registers.by_number()[usize::from(number)],
+    };
+    value(base).wrapping_add(value(index).wrapping_mul(scale.into())).wrapping_add_signed(displacement as isize)
 }
 
 /// Ends the run if its only purpose is to record which stall points access shared memory, and it has recorded enough.

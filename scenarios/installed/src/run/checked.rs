@@ -69,6 +69,10 @@ pub struct OpenQuestions {
     pub sweep_suspect: Option<sweeps::SweptPowerLoss>,
     /// A program exited cleanly while one of its threads was suspended for long, so its watchdog may have stopped it.
     pub exit_during_hold: Option<ExitDuringHold>,
+    /// For each thread that was killed in what may have been an endless loop, a poll of the event loop before that.
+    pub polls_before_kills: Vec<u64>,
+    /// Whether an endless loop ended the run.
+    pub has_endless_loop: bool,
     /// The outputs of the invariants after an uninterrupted operation. It is set only if this is the control run for a
     /// `begin` step, which starts that operation.
     pub state_after_operation: Option<StateOutputs>,
@@ -139,7 +143,13 @@ fn create_file(path: &Path) -> Result<File, Stop> {
 /// Takes the run through all of its phases. If it passes, checks that it tested enough, and then tries the power losses
 /// that its `sweep` steps picked.
 fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
-    let played = script::run_all_phases(world, inputs).and_then(|()| script::endless_loops::await_suspect(world));
+    let played = match script::run_all_phases(world, inputs) {
+        Ok(()) => script::endless_loops::await_suspect(world),
+        Err(Stop::ObserverDone) if world.computations().final_poll.is_some() => {
+            world.abandon_plan().and_then(|()| script::endless_loops::await_suspect(world)).and(Err(Stop::ObserverDone))
+        }
+        Err(stop) => Err(stop),
+    };
     let mut end = ScriptEnd { is_complete: played.is_ok(), failure: None, possible_mistake: None, sweep_suspect: None };
 
     let checked = played
@@ -240,6 +250,8 @@ fn build_response(
         possible_mistake: end.possible_mistake,
         sweep_suspect: end.sweep_suspect,
         exit_during_hold: world.servers().exit_during_hold().cloned(),
+        polls_before_kills: std::mem::take(&mut world.computations().polls_before_kills),
+        has_endless_loop: world.cluster().endless_loop().is_some(),
         state_after_operation: workloads::operations::take_control_result(world),
     };
     Ok(CheckedRun { result, events, questions })

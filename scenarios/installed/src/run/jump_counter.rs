@@ -4,11 +4,7 @@
 //! the same, `machine` starts the run again with it in all processes. That can depend on the host's speed, so a plan
 //! that is saved or run a second time must settle the choice.
 
-use harness::{
-    Plan, RunOptions,
-    plan::{Recorded, Vocabulary},
-    result::RunResult,
-};
+use harness::{Plan, RunOptions, plan::Vocabulary, result::RunResult};
 use machine::{cluster::HostId, kernel::version::Fix};
 
 use super::{used::RunNotes, world::World};
@@ -24,18 +20,18 @@ pub(super) fn configure(world: &mut World<'_>, options: &RunOptions) {
     if world.cluster().counts_all_jumps() && options.log.is_some() {
         eprintln!("a program is in a busy loop, so the run starts again with `count-jumps = true`");
     }
-    if world.plan().knobs.get(knobs::COUNT_JUMPS) {
-        world.cluster().count_all_jumps();
-    } else if world.plan().recorded.is_some() {
-        world.cluster().expect_no_restart();
+    match kernel::explicit_value(&world.plan().knobs, knobs::COUNT_JUMPS) {
+        Some(true) => world.cluster().count_all_jumps(),
+        Some(false) => world.cluster().expect_no_restart(),
+        None => {}
     }
 }
 
 /// Returns the plan that repeats a run of `plan` without starting again. `counted_all` says whether all processes
 /// counted in that run.
 pub fn plan_as_run(mut plan: Plan<Installed>, counted_all: bool) -> Plan<Installed> {
-    if counted_all {
-        plan.knobs.set(knobs::COUNT_JUMPS, true);
+    if kernel::version(&plan.knobs) >= Fix::JumpCounter.version() {
+        plan.knobs.set(knobs::COUNT_JUMPS, counted_all);
     }
     plan
 }
@@ -43,10 +39,9 @@ pub fn plan_as_run(mut plan: Plan<Installed>, counted_all: bool) -> Plan<Install
 /// Returns the text of the plan that checks whether `result` repeats, which is the plan as it would be saved. Returns
 /// `None` if `text` is a plan for an earlier kernel or for another system.
 pub fn plan_for_second_run(text: &str, result: &RunResult) -> Option<String> {
-    let mut plan = Plan::<Installed>::parse(text, &Vocabulary::of::<Installed>()).ok()?;
+    let plan = Plan::<Installed>::parse(text, &Vocabulary::of::<Installed>()).ok()?;
     if kernel::version(&plan.knobs) < Fix::JumpCounter.version() {
         return None;
     }
-    plan.recorded = Some(Recorded::of(&result.verdict, ""));
     Some(plan_as_run(plan, result.notes.typed::<RunNotes>().counts_all_jumps).to_string())
 }

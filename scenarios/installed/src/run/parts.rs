@@ -13,6 +13,7 @@
 //! | `logs` | reads program output and log files, looks for forbidden texts, and limits their size |
 //! | `faults` | tracks the active faults, such as partitions, and applies them to the cluster |
 //! | `delays` | delays and stalls threads, as a busy host would |
+//! | `computations` | notices when a thread is killed in what may be an endless loop |
 //! | `sweep` | saves the disk histories at `sweep` steps, and picks the times of the power losses to try |
 //! | `breakpoints` | triggers the steps that wait for a function, and counts function entries |
 //! | `calls` | triggers the steps that wait for a system call, and makes that call fail |
@@ -32,6 +33,7 @@ pub mod breakpoints;
 pub mod calls;
 pub mod clients;
 pub mod commands;
+pub mod computations;
 pub mod containers;
 pub mod delays;
 pub mod disks;

@@ -47,6 +47,7 @@ use super::{
         breakpoints::FunctionWatcher,
         calls::CallWatcher,
         clients::Clients,
+        computations::Computations,
         containers::ContainerSources,
         delays::Delays,
         faults::Faults,
@@ -109,6 +110,8 @@ pub struct World<'a> {
     calls: CallWatcher,
     /// The combinations of cluster condition and activity that occurred, such as an upgrade during a partition.
     pairs: PairCoverage,
+    /// The long computations that were cut short by a kill.
+    computations: Computations,
     servers: Servers,
     clients: Clients,
     /// The queue of plan steps that take time, such as `admin` and `check`, and the running admin commands.
@@ -156,6 +159,7 @@ impl<'a> World<'a> {
             pairs: PairCoverage::default(),
             delays: Delays::new(&mut core),
             sweep: Sweep::new(&core),
+            computations: Computations::default(),
             logs: Logs::default(),
             faults: Faults::default(),
             clients: Clients::default(),
@@ -206,9 +210,16 @@ impl<'a> World<'a> {
 
             let next_poll_ns = self.core.deadline_after(poll_interval);
             let wake_ns = until_ns.min(next_task_ns).min(session_due_ns).min(next_poll_ns);
+            let is_stopping = self.servers.is_any_stopping();
             self.core.cluster.go_on(wake_ns)?;
             dispatch::dispatch_all(self)?;
+            self.computations.poll(&mut self.core, is_stopping)?;
         }
+    }
+
+    /// Returns the part that tracks the long computations that were cut short by a kill.
+    pub fn computations(&mut self) -> &mut Computations {
+        &mut self.computations
     }
 
     /// Whether the event loop must poll at short intervals, because it could miss a change that does not wake it.

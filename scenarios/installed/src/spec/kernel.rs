@@ -21,7 +21,7 @@ pub const KERNELS: KernelVersions = KernelVersions {
     newest: NEWEST,
     // The newest kernel of release 0.6.0. Never raise it.
     default: 3,
-    legacy_fix_knobs: &["name-server", "epoll-wakes"],
+    kernel_knobs: &["name-server", "epoll-wakes", "count-jumps"],
     legacy_generator_knobs: &["throttle", "forks", "test-threads"],
     legacy_version: infer_version_from_knobs,
 };
@@ -125,7 +125,7 @@ fn is_set(plan_knobs: &Knobs, knob: &str) -> bool {
 }
 
 /// Returns the value that a plan sets for a knob, or `None` if it relies on the default.
-fn explicit_value(plan_knobs: &Knobs, knob: Knob<bool>) -> Option<bool> {
+pub fn explicit_value(plan_knobs: &Knobs, knob: Knob<bool>) -> Option<bool> {
     is_set(plan_knobs, knob.name()).then(|| plan_knobs.get(knob))
 }
 

@@ -106,7 +106,7 @@ knobs_with_usage! {
     /// Superseded by `stall`. Whether the threads of nodes may switch at each wake-up and each unlock of a mutex.
     SWITCHES "switches": bool = false, false => true,
         is_fault: false, expected_for: [];
-    /// Whether all processes count their jumps, so that any busy loop ends. Reenact sets it if a run needs it.
+    /// Whether all processes count their jumps, so that any busy loop ends. Reenact sets it. It needs kernel 4.
     COUNT_JUMPS "count-jumps": bool = false, false => true,
         is_fault: false, expected_for: [];
     /// The number of threads that Go, tokio and the tests of Rust use, in a test and on nodes with stalls.

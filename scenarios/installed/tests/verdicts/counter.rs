@@ -68,7 +68,10 @@ fn a_saved_plan_records_whether_its_run_started_again_with_the_counter() {
         let found = expect(folder.line("run system.toml --seed 1"), 1, &[]);
         let path = found.run()["plan"].as_str().unwrap_or_else(|| panic!("{}", found.run()));
         let plan = fs::read_to_string(folder.path(path)).unwrap();
-        assert_eq!(plan.contains("\"count-jumps\" = true"), is_recorded, "{plan}");
+        let knob = format!("\"count-jumps\" = {is_recorded}");
+        assert!(plan.contains(&knob), "{plan}");
+        expect(folder.line(&format!("shrink {path} -o target/small.toml")), 0, &[]);
+        assert!(fs::read_to_string(folder.path("target/small.toml")).unwrap().contains(&knob));
         let replayed = expect(folder.outcome(&["replay", path]), 0, &[AS_RECORDED]);
         assert_eq!(replayed.run()["trace"].as_str().unwrap(), found.run()["trace"]);
     }

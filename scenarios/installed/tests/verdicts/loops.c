@@ -68,6 +68,11 @@ int main(int count, char **words) {
     if (!strcmp(loop, "calibrates")) return calibrates();
     if (!strcmp(loop, "computes")) count_for_ever();
     if (!strcmp(loop, "faults")) fault_for_ever();
+    if (!strcmp(loop, "faults-until-alarm")) {
+        signal(SIGALRM, _exit);
+        alarm(5);
+        fault_for_ever();
+    }
     if (!strcmp(loop, "rarely")) count_with_rare_calls();
     if (!strcmp(loop, "beside") || !strcmp(loop, "waits")) count_beside_thread(loop[0] == 'w');
     signal(SIGALRM, ring);

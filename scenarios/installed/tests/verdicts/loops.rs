@@ -1,8 +1,10 @@
 //! Checks that waits that end on real Linux also end in the simulation: loops without system calls, and `epoll_wait`.
 
+use std::fs;
+
 use crate::{
     compilers::TOOLS,
-    folder::Folder,
+    folder::{CLIENT, Folder},
     functions::compile,
     outcome::{
         Sign::{All, Class, Is, Passed, Quotes, Says},
@@ -63,6 +65,23 @@ fn a_loop_with_rare_calls_does_not_stop_the_clock() {
 #[test]
 fn a_server_that_loops_for_ever_after_it_was_ready_is_a_failure() {
     with_program().expect(&looping("faults"), "", 1, All(&[Class("liveness"), Quotes("`count_in_handler`")]));
+}
+
+#[test]
+fn a_fault_hides_no_endless_loop_but_may_interrupt_a_long_computation() {
+    let folder = Folder::with_knobs("count-jumps = true");
+    fs::copy(with_program().path("loops"), folder.path("loops")).unwrap();
+    let system = |name: &str, rest: &str| {
+        let once = format!("[ -e seen ] || (touch seen; sync; sleep 3; exec /here/loops {name})");
+        format!("[node.db]\ncommand = '{once} & exec /here/keeper serve log'\n{rest}{CLIENT}")
+    };
+    let step = |action: &str| format!("{{ at = '4s', do = '{action}', node = 'db' }}");
+    let procedure = "[admin.bounce]\nsteps = [{ do = 'restart' }]\n";
+    let bounce = "{ at = '4s', do = 'admin', name = 'bounce' }".to_owned();
+    for (rest, steps) in [("restart = 'always'\n", step("kill")), (procedure, bounce)] {
+        folder.expect(&system("faults", rest), &steps, 1, All(&[Class("liveness"), Quotes("`count_in_handler`")]));
+    }
+    folder.expect(&system("faults-until-alarm", ""), &step("kill"), 0, Passed(1));
 }
 
 #[test]

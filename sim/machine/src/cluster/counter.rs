@@ -13,6 +13,7 @@ use crate::{
         counter::{Counter, CounterEnd, ENDLESS_TICKS, TICK_NS},
         outside::REAL_PROC,
         schedule::HARNESS,
+        version::Fix,
     },
     progress::EndlessLoop,
 };
@@ -47,7 +48,7 @@ impl Cluster {
 
     /// Whether the run's kernel version has the jump counter.
     pub fn has_jump_counter(&mut self) -> bool {
-        self.counter().replaces_loop_rules
+        self.memory.kernel().schedule.has_fix(Fix::JumpCounter)
     }
 
     /// Declares that the same run has finished before without starting again. Its long computations then get more time,
@@ -72,9 +73,13 @@ impl Cluster {
         self.memory.kernel().schedule.computations_ns().collect()
     }
 
+    /// Returns the total simulated time of the computations that were cut short, because their threads were killed.
+    pub fn killed_computations_ns(&mut self) -> u64 {
+        self.memory.kernel().schedule.killed_computations_ns()
+    }
+
     /// Lets the jump counter take the place of the rules that end loops by real time.
     pub(super) fn replace_loop_rules(&mut self) {
-        self.counter().replaces_loop_rules = true;
         self.counter().counts_all = control::is_restart_with_counter();
         self.memory.stuck_cpu_time = UNCOUNTED_CPU_TIME;
     }

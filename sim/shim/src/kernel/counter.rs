@@ -24,9 +24,6 @@ pub const NO_CALL: usize = usize::MAX;
 #[repr(C)]
 #[non_exhaustive]
 pub struct Counter {
-    /// Whether only the counter may end a loop. Otherwise the rules of kernel versions 1 to 3 apply, which depend on
-    /// real time.
-    pub replaces_loop_rules: bool,
     /// A bit mask of the machines on which a process counts once it has something to poll, such as a second thread.
     pub hosts: u64,
     /// Whether all processes count, from their first system call on.
@@ -42,7 +39,9 @@ pub struct Counter {
     /// For each machine, the simulated time at which the time slices that have been computed so far are over.
     cpu_free_at_ns: [u64; HOSTS],
     /// For each thread slot, the ticks that count towards [`ENDLESS_TICKS`].
-    pub(super) silent_ticks: [u64; THREADS],
+    silent_ticks: [u64; THREADS],
+    /// The sum of the `silent_ticks` of the dead threads whose slots were reused.
+    reused_slots_ticks: u64,
 }
 
 /// The reason why a loop ended a run.
@@ -59,7 +58,6 @@ pub enum CounterEnd {
 impl Counter {
     /// The state in which no process counts.
     pub(super) const OFF: Self = Self {
-        replaces_loop_rules: false,
         hosts: 0,
         counts_all: false,
         end: None,
@@ -67,7 +65,13 @@ impl Counter {
         is_interrupted_thread_alone: false,
         cpu_free_at_ns: [0; HOSTS],
         silent_ticks: [0; THREADS],
+        reused_slots_ticks: 0,
     };
+
+    /// Prepares a slot for a new thread.
+    pub(super) fn reuse_slot(&mut self, slot: u32) {
+        self.reused_slots_ticks += core::mem::take(&mut self.silent_ticks[slot as usize]);
+    }
 }
 
 impl Kernel {
@@ -84,6 +88,13 @@ impl Schedule {
     pub fn computations_ns(&self) -> impl Iterator<Item = (u32, u64)> {
         let live_slots = (0..self.threads_used as usize).filter(|slot| self.threads[*slot].is_alive());
         live_slots.map(|slot| (self.threads[slot].tid, self.counter.silent_ticks[slot] * TICK_NS))
+    }
+
+    /// Returns the total simulated time of the computations that were cut short, because their threads were killed.
+    pub fn killed_computations_ns(&self) -> u64 {
+        let dead_slots = (0..self.threads_used as usize).filter(|slot| !self.threads[*slot].is_alive());
+        let ticks: u64 = dead_slots.map(|slot| self.counter.silent_ticks[slot]).sum();
+        (ticks + self.counter.reused_slots_ticks) * TICK_NS
     }
 
     /// Updates [`Counter::is_interrupted_thread_alone`] for the running thread.

@@ -278,7 +278,7 @@ impl Schedule {
         self.update_thread(slot, |thread| *thread = Thread { tid, stack, ..Thread::ready(process) });
         self.thread_cpu_ns[slot as usize] = 0;
         self.idle_spins[slot as usize] = 0;
-        self.counter.silent_ticks[slot as usize] = 0;
+        self.counter.reuse_slot(slot);
         self.threads_used = self.threads_used.max(slot + 1);
         Some(slot)
     }

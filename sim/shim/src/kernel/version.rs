@@ -54,7 +54,7 @@ fixes! {
     LongHolds => 3;
     /// The files that a test sees are older than the date at which its clock starts.
     FilesBeforeDate => 3;
-    /// A count of jumps ends the time slice of a thread that computes, so real time never affects a run.
+    /// A count of jumps, instead of real time, ends the time slice of a thread that computes.
     JumpCounter => 4;
     /// In a cluster, each source of variation has its own seed, and each thread, link and file its own random stream.
     SeparateStreams => 4;

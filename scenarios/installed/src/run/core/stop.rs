@@ -16,7 +16,7 @@ pub enum Stop {
     /// (another run, without faults) can show whether the system or the system file is to blame.
     NeedsControl(SuspectedMistake),
     /// A run that needs no verdict has collected enough. Either a recording run reached its limit of system calls, or a
-    /// control run finished the operation whose resulting state it was asked for.
+    /// control run reached the point that it was asked about.
     ObserverDone,
     /// The run cannot reach a verdict, for example because its setup is wrong or because it tested too little.
     Failed(Failure),

@@ -10,7 +10,7 @@ use crate::{
     log_tail::display_line,
     run::{
         core::{Phase, Stop},
-        parts::programs::Owner,
+        parts::{computations::SUSPECT_AFTER, programs::Owner},
         world::World,
     },
 };
@@ -18,9 +18,6 @@ use crate::{
 /// Without the jump counter, a busy loop counts as endless once the other threads have run for this much simulated time
 /// without ending it.
 pub const ENDLESS_AFTER: Nanos = Nanos::secs(10);
-
-/// A thread that has computed for this long without a system call when the run ends may be in an endless loop.
-const SUSPECT_AFTER: Nanos = Nanos::millis(100);
 
 /// Extends a run with servers for as long as a thread stays in one long computation. That either ends, or the simulator
 /// aborts the run. Otherwise an endless loop would pass whenever it begins late in the run.

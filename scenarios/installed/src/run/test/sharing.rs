@@ -70,6 +70,8 @@ pub(in crate::run) fn private_stall_points(
     }
 
     let mut recording = Plan { knobs: plan.default_knobs(), ..Plan::new(&plan.scenario, 0, plan.setup.clone()) };
+    // All plans of the test share this recording, so it must not depend on the first one's choice.
+    recording.knobs.reset(knobs::COUNT_JUMPS.name());
     recording.knobs.set(knobs::STALL, RECORDING_STALL);
     recording.knobs.set(knobs::TEST_THREADS, RECORDING_TEST_THREADS);
     let job = Job::new(&recording, Purpose::RecordingPlaces, as_ordinary_user, limit);

@@ -11,7 +11,7 @@ use machine::cluster::HostId;
 use super::{WHOLE_SYSTEM, World};
 use crate::{
     run::{
-        core::{Phase, Task},
+        core::{Phase, Stop, Task},
         parts::{delays, invariants},
     },
     spec::{knobs, steps::Action},
@@ -22,6 +22,14 @@ impl World<'_> {
     /// Ends the startup phase, and begins the trial, in which each client operation must succeed once without faults.
     pub fn begin_trial(&mut self) {
         self.core.enter_phase(Phase::Trial);
+    }
+
+    /// Ends all faults, starts the servers that are down, and cancels everything that is scheduled.
+    pub fn abandon_plan(&mut self) -> Result<(), Stop> {
+        self.core.enter_phase(Phase::Healed);
+        self.core.cancel_tasks(|_| true);
+        self.faults.end_all(&mut self.core);
+        self.core.machines.nodes().try_for_each(|node| self.start_server(node))
     }
 
     /// Extends the fault phase by `overtime` beyond the system file's `time`, so that the plan's remaining steps can

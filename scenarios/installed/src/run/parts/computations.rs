@@ -1,0 +1,55 @@
+//! Notices when a thread is killed during a long computation, which may have been an endless loop.
+//!
+//! With the jump counter, it takes half a simulated minute to recognise such a loop, so a fault often comes first. A
+//! control run then abandons the plan before the kill, and waits for the computation instead.
+
+use std::collections::BTreeMap;
+
+use harness::plan::Nanos;
+
+use crate::run::core::{Core, Stop};
+
+/// A thread that has computed for this long without a system call may be in an endless loop.
+pub const SUSPECT_AFTER: Nanos = Nanos::millis(100);
+
+/// Tracks the killed computations. It identifies points in a run by the number of the event loop's *poll*, because
+/// several polls can have the same simulated time.
+#[derive(Default)]
+pub struct Computations {
+    /// The number of polls so far.
+    polls: u64,
+    /// The total simulated time of the killed computations at the last poll.
+    killed_ns: u64,
+    /// Maps the ID of each thread in a long computation to the poll that first saw it there.
+    suspects: BTreeMap<u32, u64>,
+    /// For each long computation that was cut short, the poll that first saw it.
+    pub polls_before_kills: Vec<u64>,
+    /// In a control run, the poll at which the plan is abandoned.
+    pub final_poll: Option<u64>,
+}
+
+impl Computations {
+    /// Looks for computations that were cut short since the last poll. Stops a control run at its final poll.
+    /// `was_stopping` says whether a server was shutting down in that time.
+    pub fn poll(&mut self, core: &mut Core<'_>, was_stopping: bool) -> Result<(), Stop> {
+        // A server that does not count its jumps computes without interruption.
+        if !core.system.has_servers() || !core.cluster.counts_all_jumps() {
+            return Ok(());
+        }
+        self.polls += 1;
+        let earlier_ns = std::mem::replace(&mut self.killed_ns, core.cluster.killed_computations_ns());
+        // The handler of the stop signal can also end a computation, by making a system call.
+        let may_be_cut_short = self.killed_ns > earlier_ns || was_stopping;
+
+        let mut ended = std::mem::take(&mut self.suspects);
+        for (tid, computed_ns) in core.cluster.computations_ns() {
+            if computed_ns > SUSPECT_AFTER.0 {
+                self.suspects.insert(tid, ended.remove(&tid).unwrap_or(self.polls));
+            }
+        }
+        if may_be_cut_short {
+            self.polls_before_kills.extend(ended.into_values().max());
+        }
+        if self.final_poll == Some(self.polls) { Err(Stop::ObserverDone) } else { Ok(()) }
+    }
+}
