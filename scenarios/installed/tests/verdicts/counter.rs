@@ -5,12 +5,13 @@ use std::{fs, process::Command};
 
 use crate::{
     folder::Folder,
-    functions::compile,
+    functions::{RACE, compile, system, with_store},
     outcome::{
         AS_RECORDED,
-        Sign::{Cause, Passed},
+        Sign::{All, Cause, Idle, InCorpus, Not, Passed, Prints},
         expect,
     },
+    promises::LOST,
 };
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts");
@@ -75,6 +76,25 @@ fn a_saved_plan_records_whether_its_run_started_again_with_the_counter() {
         let replayed = expect(folder.outcome(&["replay", path]), 0, &[AS_RECORDED]);
         assert_eq!(replayed.run()["trace"].as_str().unwrap(), found.run()["trace"]);
     }
+}
+
+#[test]
+fn a_server_that_counts_its_jumps_is_held_at_a_function() {
+    let folder = Folder::with_knobs("count-jumps = true");
+    fs::copy(with_store(&[]).path("store"), folder.path("store")).unwrap();
+    folder.expect(&system(""), RACE, 1, LOST);
+    folder.expect(&system("mended"), RACE, 0, All(&[Passed(1), Not(&Idle(1))]));
+}
+
+#[test]
+fn a_corpus_and_enter_follow_a_run_that_started_again() {
+    let folder = with_polls(
+        "[node.db]\ncommand = 'sleep 3; /here/polls short; touch done; kill -SEGV $$'\n[run]\nfaults = []\n",
+    );
+    expect(folder.line("fuzz system.toml --seeds 1..1 --corpus target/corpus"), 1, &[]);
+    expect(folder.line("corpus list --corpus target/corpus"), 0, &[InCorpus("new")]);
+    expect(folder.line("run system.toml --seed 1"), 1, &[]);
+    expect(folder.run(&["enter", "target/reenact/faults-1.toml", "-c", "ls"]), 0, &[Prints("done")]);
 }
 
 #[test]
