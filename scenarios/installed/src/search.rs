@@ -118,7 +118,7 @@ const PLACEHOLDER_SYSTEM: &str = "node.server.command = 'sleep infinity'";
 const DISABLED_FOR_COMPARE: [SearchPart; 3] = [SearchPart::HotLoads, SearchPart::Checks, SearchPart::FailedCalls];
 
 /// The plan steps that wait for the system may outlast the system file's `time` by this many times that `time`.
-const OVERTIME_FACTOR: u64 = 5;
+const OVERTIME_FACTOR: u64 = 3;
 
 /// The upper limit for the `overtime` knob, which is how long a plan's steps may outlast the system file's `time`.
 const OVERTIME_MAX: Nanos = Nanos::secs(3600);
@@ -540,7 +540,8 @@ fn log_uniform(stream: &mut Stream, range: RangeInclusive<u64>) -> u64 {
     // Pick the order of magnitude first, and then a number of that size.
     let doublings = u64::from((max / min).ilog2()).max(1);
     let low = min << stream.below(doublings);
-    let number = stream.range(low..=max.min(low.saturating_mul(3)));
+    let is_top = low > max / 4;
+    let number = stream.range(low..=if is_top { max } else { 3 * low });
 
     let precision = 10_u64.pow(number.ilog10().saturating_sub(1));
     number / precision * precision

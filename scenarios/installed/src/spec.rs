@@ -67,6 +67,9 @@ use self::{
 pub use self::{client::Client, error::SystemError, keys::KEYS, node::Node};
 pub use harness::isolated::defects;
 
+/// The length of the fault phase if the system file does not set `time`.
+pub const DEFAULT_TIME: Nanos = Nanos::secs(30);
+
 /// The maximum number of simulated machines in a system, counting nodes and client machines.
 const MACHINES_MAX: u64 = 60;
 

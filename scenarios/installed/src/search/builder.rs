@@ -12,7 +12,7 @@ use harness::{
 
 use super::{NANOS_PER_MILLI, recordings::RecordingsView};
 use crate::spec::{
-    Node, SystemFile,
+    DEFAULT_TIME, Node, SystemFile,
     faults::applicable_faults,
     steps::{Action, Damage, StepKind, Target},
 };
@@ -205,6 +205,12 @@ impl<'a> PlanBuilder<'a> {
     /// Lets the plan's steps run for this much longer, to make room for a slow step.
     pub fn add_overtime(&mut self, time: Nanos) {
         self.extra_overtime.0 += time.0;
+    }
+
+    /// Shortens a wait for the programs' timers if the user has lowered `time`, and so asked for cheaper runs.
+    pub fn limit_wait(&self, wait: Nanos) -> Nanos {
+        let time = self.system.limits.time;
+        if time < DEFAULT_TIME { wait.min(Nanos(2 * time.0)) } else { wait }
     }
 
     /// Whether the plan may inject this kind of fault.

@@ -183,6 +183,7 @@ impl<'b, 'a> Chain<'b, 'a> {
 
     /// Appends an `idle` step, during which no client runs, and lets the plan's steps outlast `time` by that much more.
     pub fn idle_in_overtime(&mut self, lasting: Nanos) {
+        let lasting = self.builder.limit_wait(lasting);
         self.builder.add_overtime(lasting);
         self.then(Action::Idle { lasting });
     }

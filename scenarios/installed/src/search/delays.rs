@@ -73,6 +73,9 @@ const NODE_STALLS: [Nanos; 3] = [Nanos::millis(2), Nanos::millis(5), Nanos::mill
 /// would stop all of their tasks.
 const NODE_WORKER_THREADS: u64 = 4;
 
+/// Only one in this many plans with stalls gets [`NODE_WORKER_THREADS`], because they double the cost of a Go server.
+const PLANS_PER_WORKER_THREADS_PLAN: u64 = 4;
+
 /// In one out of three plans, sets the knobs that delay server threads after system calls, as on a busy host.
 pub fn generate_node_delays(plan: &mut Plan<Installed>, stream: &mut Stream) {
     if stream.ratio(1, 3) {
@@ -94,7 +97,7 @@ pub fn generate_node_stalls(plan: &mut Plan<Installed>, stream: &mut Stream, fol
 
     let stalls = if follows_recording { &NODE_STALLS[..1] } else { &NODE_STALLS[..] };
     plan.knobs.set(knobs::STALL, *stream.pick(stalls).expect("the list is not empty"));
-    if !follows_recording {
+    if !follows_recording && stream.ratio(1, PLANS_PER_WORKER_THREADS_PLAN) {
         plan.knobs.set(knobs::TEST_THREADS, NODE_WORKER_THREADS);
     }
 }

@@ -24,7 +24,7 @@ pub enum Family {
     LongRounds,
     /// Long rounds that need no recording run. Their faults wait for a time or for a generic event, such as any write.
     UnaimedRounds,
-    /// Dozens of rounds that each inject one fault at one recorded crash point, system call or function.
+    /// A handful of rounds that each inject one fault at one recorded crash point, system call or function.
     ShortRounds,
     /// Takes one machine after another, usually the leader, out of the cluster.
     Rotation,
@@ -64,7 +64,7 @@ pub struct Slots {
     pub with_many_admins: &'static [usize],
     /// The family's slots in the cycle of 12 seeds for a system with a few admin tables.
     pub with_admins: &'static [usize],
-    /// The family's slots in the cycle of 7 seeds for a cluster in which faults can take a machine away from its peers.
+    /// The family's slots in the cycle of 10 seeds for a cluster in which faults can take a machine from its peers.
     pub with_peers: &'static [usize],
     /// The family's slots in the cycle of 3 seeds for all other systems, such as a single server.
     pub otherwise: &'static [usize],
@@ -119,9 +119,9 @@ pub const FAMILIES: [FamilyDefinition; 7] = [
         family: Family::LongRounds,
         slots: Slots {
             with_focus: &[3],
-            with_subject: &[2],
+            with_subject: &[3],
             with_admins: &[2],
-            with_peers: &[3, 6],
+            with_peers: &[3, 6, 9],
             open: &[1, 4, 6, 9, 12, 13, 14, 17, 20, 21, 22],
             ..NO_SLOTS
         },
@@ -140,10 +140,10 @@ pub const FAMILIES: [FamilyDefinition; 7] = [
         family: Family::ShortRounds,
         slots: Slots {
             with_focus: &[0, 1, 2, 4, 5, 6, 7],
-            with_subject: &[1, 3],
+            with_subject: &[1, 2],
             with_many_admins: &[1, 2, 3, 5, 7, 9, 10],
             with_admins: &[1, 3, 8, 10],
-            with_peers: &[2],
+            with_peers: &[2, 4],
             otherwise: &[1],
             open: &[3, 7, 11, 15, 19],
         },
@@ -160,7 +160,7 @@ pub const FAMILIES: [FamilyDefinition; 7] = [
     },
     FamilyDefinition {
         family: Family::Rotation,
-        slots: Slots { with_many_admins: &[6], with_admins: &[6], with_peers: &[1, 5], ..NO_SLOTS },
+        slots: Slots { with_many_admins: &[6], with_admins: &[6], with_peers: &[1, 5, 8], ..NO_SLOTS },
         is_available: |builder, _| builder.can_rotate() && is_enabled(builder, SearchPart::Rotations),
         choices: |_| ChoicePolicy::MostMachines,
         add_steps: |builder, plan, turn| builder.add_rotation_steps(plan, turn.number),

@@ -28,6 +28,9 @@ pub const RECORDING_SYNC_TIME: Nanos = Nanos::millis(2);
 /// merged into one point for the whole directory.
 const MERGED_FILES_MIN: usize = 6;
 
+/// The number of occurrences of a point whose times are kept.
+const TIMED_OCCURRENCES_MAX: usize = 64;
+
 /// The steps of a recording run during which the system does one thing, such as starting up. The events between them
 /// are the targets for faults in that situation.
 pub struct Span {
@@ -79,8 +82,14 @@ pub struct FaultPoint {
     /// Whether the point also occurs during normal client work. This is false for the points of the `work` situation
     /// itself.
     pub is_also_in_work: bool,
-    /// How long a step waits for the event before it gives up.
-    pub timeout: Nanos,
+    /// Whether the point belongs to an admin command that has work to do only in its first call, such as a migration.
+    pub is_in_first_call_only: bool,
+    /// The times from the start of the situation to the event's first occurrences on the first machine in `nodes`.
+    pub times: Vec<Nanos>,
+    /// How long a step waits for the event's last occurrence, not counting `margin`.
+    timeout: Nanos,
+    /// How much longer a step waits than the recording run suggests.
+    margin: Nanos,
 }
 
 impl Chain<'_, '_> {
@@ -89,7 +98,7 @@ impl Chain<'_, '_> {
     /// follows a rename, this also adds a `mark` step that waits for the rename.
     pub fn when_point_occurs(&mut self, point: &FaultPoint, start: u64, node: Option<&str>, nth: u64) -> When {
         let when_event_occurs = |event: &EventPattern, after, nth| {
-            When::On(On { nth, node: node.map(Node::new), ..event.to_on(point.timeout).after(after) })
+            When::On(On { nth, node: node.map(Node::new), ..event.to_on(point.timeout_for(nth)).after(after) })
         };
         let after = match &point.after_rename {
             Some(rename) => self.branch(when_event_occurs(rename, start, 1), Action::Mark {}),
@@ -100,6 +109,13 @@ impl Chain<'_, '_> {
 }
 
 impl FaultPoint {
+    /// Returns how long a step waits for the `nth` occurrence. That allows for two more, because a periodic event may
+    /// have come unusually soon in the recording run.
+    fn timeout_for(&self, nth: u64) -> Nanos {
+        let timeout = self.times.get(nth as usize + 1).map_or(self.timeout, |time| doubled(time.0).min(self.timeout));
+        Nanos(timeout.0 + self.margin.0)
+    }
+
     /// Whether this file operation or call occurred on every machine of its `[node.NAME]` table, and there are at least
     /// three of them.
     pub fn is_on_all_peers(&self) -> bool {
@@ -139,11 +155,18 @@ impl SituationRecord {
         self.calls.iter().filter(|call| call.count > 1 && call.event.is_call_among(&[Failable::Write]))
     }
 
+    /// Returns the crash points in the order in which plans try them.
+    pub fn ordered_crash_points(&self) -> Vec<&FaultPoint> {
+        let mut points: Vec<&FaultPoint> = self.crash_points.iter().collect();
+        points.sort_by_cached_key(|point| (point.is_also_in_work, self.crash_order(point)));
+        points
+    }
+
     /// Returns a sort key for the order in which plans try crash points. It follows the order of `crash_points`, except
     /// that the operation after a rename comes right after that rename. Programs often do those two in the wrong order.
     ///
     /// The key is the position of the point or of its rename, and whether the point follows a rename.
-    pub fn crash_order(&self, point: &FaultPoint) -> (Option<usize>, bool) {
+    fn crash_order(&self, point: &FaultPoint) -> (Option<usize>, bool) {
         let determines_position = |other: &FaultPoint| match &point.after_rename {
             Some(rename) => other.after_rename.is_none() && other.event == *rename,
             None => other.name == point.name,
@@ -168,7 +191,7 @@ pub fn by_situation(
         for index in span_events.events.iter().filter_map(|event| event.pattern_index) {
             *record.event_counts.entry(recording.patterns[index].clone()).or_default() += 1;
         }
-        for point in span_events.find_points(&span.main_node, system) {
+        for point in span_events.find_points(&span.main_node, system, works_only_once(recording, spans, span, system)) {
             let points = if point.event.is_call() { &mut record.calls } else { &mut record.crash_points };
             if points.iter().all(|known| known.name != point.name) {
                 points.push(point);
@@ -186,14 +209,47 @@ pub fn by_situation(
     for (situation, SituationRecord { crash_points, calls, .. }) in &mut records {
         let margin = timeout_margin(*situation, system);
         for point in crash_points.iter_mut().chain(calls) {
-            point.timeout = Nanos(point.timeout.0 + margin.0);
+            point.margin = margin;
             point.is_also_in_work =
                 *situation != Situation::Work && situations_by_point[&point.name].contains(&Situation::Work);
+            point.is_in_first_call_only &= !point.is_also_in_work;
         }
         remove_redundant_rename_successors(crash_points);
         sort_most_promising_first(crash_points, &situations_by_point);
     }
     records
+}
+
+/// Whether `span` is the first call of an admin command whose next call on the same machine does at most half as much to
+/// files. The file operations of normal client work do not count.
+fn works_only_once(recording: &Recording, spans: &[Span], span: &Span, system: &SystemFile) -> bool {
+    let changes = |span: &Span| -> Option<Vec<usize>> {
+        let on_nodes =
+            SpanEvents::new(recording, span)?.events.into_iter().filter(|event| event.host < system.nodes.len());
+        let is_change = |event: &EventPattern| event.is_file_operation() || event.is_call_among(&[Failable::Write]);
+        Some(
+            on_nodes
+                .filter_map(|event| event.pattern_index)
+                .filter(|index| is_change(&recording.patterns[*index]))
+                .collect(),
+        )
+    };
+    let is_next_call = |other: &&Span| {
+        other.situation == span.situation && other.main_node == span.main_node && other.first_step > span.first_step
+    };
+    let Some((first, next)) = changes(span).zip(spans.iter().find(is_next_call).and_then(changes)) else {
+        return false;
+    };
+
+    let work = spans.iter().filter(|span| span.situation == Situation::Work);
+    let in_work: BTreeSet<usize> = work.filter_map(changes).flatten().collect();
+    let count = |changes: &[usize]| changes.iter().filter(|index| !in_work.contains(index)).count();
+    count(&first) > 0 && 2 * count(&next) <= count(&first)
+}
+
+/// Returns twice a recorded time, rounded up to whole milliseconds.
+fn doubled(time_ns: u64) -> Nanos {
+    Nanos::millis(time_ns / (NANOS_PER_MILLI / 2) + 1)
 }
 
 /// Returns the extra time that a step waits for a crash point in `situation`, because a run can be slower than the
@@ -286,8 +342,8 @@ impl<'a> SpanEvents<'a> {
     }
 
     /// Returns the crash points and failable calls among the events. `main_node` is the machine on which the situation
-    /// took place.
-    fn find_points(&self, main_node: &str, system: &SystemFile) -> Vec<FaultPoint> {
+    /// took place. In the first call of a command that works only once, each file has its own points.
+    fn find_points(&self, main_node: &str, system: &SystemFile, is_in_first_call_only: bool) -> Vec<FaultPoint> {
         let occurrences = self.count_occurrences(system);
         let events_by_directory = group_by_directory(&occurrences);
 
@@ -297,7 +353,7 @@ impl<'a> SpanEvents<'a> {
 
             let whole_directory = event.for_whole_directory();
             let is_one_of_many = event.has_path() && events_by_directory[&whole_directory].len() >= MERGED_FILES_MIN;
-            let event = if is_one_of_many { whole_directory } else { event.clone() };
+            let event = if is_one_of_many && !is_in_first_call_only { whole_directory } else { event.clone() };
 
             let node_name = &system.nodes[node].name;
             let peers = peer_names(system, node);
@@ -305,8 +361,7 @@ impl<'a> SpanEvents<'a> {
             let owner = if peers.len() == 2 { node_name } else { &system.nodes[node].kind };
             let name = format!("{}: {}", owner, event.label());
             let count = count_matches(&occurrences, node, &event);
-            // Twice the recorded time, in whole milliseconds.
-            let timeout = Nanos::millis(last_effective_ns / (NANOS_PER_MILLI / 2) + 1);
+            let timeout = doubled(*last_effective_ns);
 
             if let Some(known) = points.iter_mut().find(|known| known.name == name) {
                 known.merge(node_name, count, timeout);
@@ -324,13 +379,28 @@ impl<'a> SpanEvents<'a> {
                 peers,
                 count,
                 is_also_in_work: false,
+                is_in_first_call_only,
+                times: Vec::new(),
                 timeout,
+                margin: Nanos::ZERO,
             });
         }
 
         let successors = self.rename_successors(&points, system);
+        for point in &mut points {
+            point.times = self.occurrence_times(point, system);
+        }
         points.extend(successors);
         points
+    }
+
+    /// Returns the times from the start of the situation to the first occurrences of `point` on its first machine.
+    fn occurrence_times(&self, point: &FaultPoint, system: &SystemFile) -> Vec<Nanos> {
+        let node = system.nodes.iter().position(|node| node.name == point.nodes[0]);
+        let matches: Vec<bool> = self.patterns.iter().map(|event| is_match(&point.event, event)).collect();
+        let on_node = self.events.iter().filter(|event| Some(event.host) == node);
+        let occurrences = on_node.filter(|event| event.pattern_index.is_some_and(|index| matches[index]));
+        occurrences.map(|event| Nanos(event.at_ns - self.start_ns)).take(TIMED_OCCURRENCES_MAX).collect()
     }
 
     /// Counts each kind of file operation and system call on each node. It ignores machines with `keep-up`, because
@@ -408,11 +478,13 @@ fn group_by_directory<'a>(occurrences: &OccurrenceMap<'a>) -> BTreeMap<EventPatt
 /// Counts the events on the machine with the index `node` that a step waiting for `awaited` would match. Because of its
 /// wildcards, `awaited` can match several recorded patterns.
 fn count_matches(occurrences: &OccurrenceMap<'_>, node: usize, awaited: &EventPattern) -> u64 {
-    let is_match = |event: &EventPattern| {
-        event.fact == awaited.fact && event.call == awaited.call && path_matches(&awaited.pattern, &event.pattern)
-    };
-    let matching = occurrences.iter().filter(|((machine, event), _)| *machine == node && is_match(event));
+    let matching = occurrences.iter().filter(|((machine, event), _)| *machine == node && is_match(awaited, event));
     matching.map(|(_, occurrences)| occurrences.count).sum()
+}
+
+/// Whether a step that waits for `awaited` would react to `event`.
+fn is_match(awaited: &EventPattern, event: &EventPattern) -> bool {
+    event.fact == awaited.fact && event.call == awaited.call && path_matches(&awaited.pattern, &event.pattern)
 }
 
 /// Returns the names of all non-spare machines that are defined by the same `[node.NAME]` table as the machine with the

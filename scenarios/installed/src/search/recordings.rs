@@ -227,6 +227,11 @@ impl Variant {
         &self.situations
     }
 
+    /// Returns the groups of this variant's situations, each of which has its own recording run.
+    pub fn groups(&self) -> Vec<SituationGroup> {
+        self.event_records.keys().copied().collect()
+    }
+
     /// Returns the system for a plan that targets the points recorded in this configuration. It takes the same value
     /// from each list in `system_file` as the recording run did, except for a random disk model.
     ///
@@ -368,7 +373,13 @@ impl RecordingPlan {
         for situation in situations.iter().copied() {
             // A command may do different things from one time to the next, and on different machines.
             let repetitions = if matches!(situation, Situation::Admin(_)) && !is_one_off { 2 } else { 1 };
-            for main_node in chain.builder.main_node_candidates(situation).into_iter().cycle().take(repetitions) {
+            let candidates = chain.builder.main_node_candidates(situation);
+            let mut main_nodes: Vec<String> = candidates.iter().cycle().take(repetitions).cloned().collect();
+            // Only a second call on the same machine shows whether a local command works only once.
+            if situation.is_local_command(system) && candidates.len() > 1 {
+                main_nodes.push(candidates[0].clone());
+            }
+            for main_node in main_nodes {
                 spans.push(add_recorded_situation(&mut chain, situation, main_node));
             }
             if situation == Situation::Work && tries_check {
@@ -420,6 +431,11 @@ fn add_recorded_situation(chain: &mut Chain<'_, '_>, situation: Situation, main_
 }
 
 impl<'a> RecordingsView<'a> {
+    /// Returns another view of the same recording runs, whose lookups do not count as uses by this plan.
+    pub fn separate(&self) -> Self {
+        self.recordings.view()
+    }
+
     /// Returns the error to report if the setup failed in one of the recording runs that this plan used.
     pub fn setup_failure(&self) -> Option<Unplanned<Installed>> {
         let record = self.broken_record.get()?;

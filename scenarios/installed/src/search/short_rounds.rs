@@ -1,4 +1,4 @@
-//! Short rounds: plans with dozens of rounds, each of which injects one fault at one recorded point.
+//! Short rounds: plans with a handful of rounds, each of which injects one fault at one recorded point.
 //!
 //! A round has an *aim*: a situation (such as startup), a file operation, call or function in it, and a fault. A plan's
 //! number selects a *theme* (crashes, suspended threads or failed calls), a group of situations, and a variant
@@ -9,6 +9,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `first_pass` | gives each crash point one fault, before the lists of crashes get any plan |
 //! | `aims` | builds the lists of aims, and decides how often each aim is tried |
 //! | `steps` | the steps around a round's fault, and the steps for crashes and failed calls |
 //! | `holds` | the steps that suspend a thread, and those that run in the meantime |
@@ -16,6 +17,7 @@
 
 mod aims;
 mod coverage;
+mod first_pass;
 mod holds;
 mod steps;
 
@@ -24,6 +26,7 @@ use harness::{Plan, evidence::Row, plan::Nanos};
 pub use self::coverage::unmatched_word_rows;
 use self::{
     aims::{Aim, AimList},
+    first_pass::{FirstPass, Share},
     steps::ShortRounds,
 };
 use super::{
@@ -38,17 +41,17 @@ use crate::spec::{Installed, SystemFile, faults::applicable_faults, knobs, setti
 
 /// A plan has one short round (one fault at a recorded point) per this much of the system file's `time`, within limits.
 /// This applies if its steps can wait for the system.
-const TIME_PER_ROUND: Nanos = Nanos::millis(500);
+const TIME_PER_ROUND: Nanos = Nanos::secs(2);
 
 /// The minimum number of short rounds, each of which injects one fault, in a plan whose steps wait for the system.
-const ROUNDS_MIN: u64 = 4;
+const ROUNDS_MIN: u64 = 3;
 
 /// The maximum number of short rounds, each of which injects one fault, in a plan for a system with several machines.
-const ROUNDS_MAX: u64 = 20;
+const ROUNDS_MAX: u64 = 5;
 
 /// The maximum number of short rounds, each of which injects one fault, in a plan for a single machine. Rounds are
 /// cheaper there.
-const ROUNDS_MAX_SINGLE_MACHINE: u64 = 32;
+const ROUNDS_MAX_SINGLE_MACHINE: u64 = 8;
 
 /// A short round in which a machine returns from an outage costs as much as this many other rounds, so such plans have
 /// fewer rounds.
@@ -60,7 +63,7 @@ const RETURN_ROUND_COST: u64 = 4;
 const ROUND_TIME_BUDGET: Nanos = Nanos::secs(4);
 
 /// In a plan with short rounds, only one in this many `check` steps also queries the invariants.
-const CHECKS_PER_INVARIANT_QUERY: u64 = 12;
+const CHECKS_PER_INVARIANT_QUERY: u64 = 4;
 
 /// The number of operations that each client runs while a short round waits for its fault. The clients then pause.
 const OPERATIONS_PER_CLIENT: u64 = 3;
@@ -76,6 +79,14 @@ const FOCUS_BOOST: usize = 4;
 /// The maximum number of lists of aims (recorded points, each with a fault) that a plan considers, to find one that is
 /// neither empty nor already tried often enough.
 const LIST_ATTEMPTS: u64 = 12;
+
+/// While the first pass over the crash points lasts, it gets the plans with short rounds that are `true` in this cycle.
+/// The others suspend threads and fail calls.
+const FIRST_PASS_CYCLE: [bool; 6] = [true, true, false, true, false, true];
+
+/// The first pass ends after at most this many plans with short rounds. A later plan therefore needs only its own
+/// recording run.
+const FIRST_PASS_PLANS_MAX: u64 = 300;
 
 /// The kind of fault that a plan with short rounds injects, once in each round.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -106,11 +117,11 @@ pub struct Batch<'a> {
     pub variant: &'a Variant,
     /// Whether the plan may pick other `[choices]` values than its recording run used.
     pub may_vary: bool,
-    /// The situation, location and fault for each round, in order.
-    aims: Vec<Aim<'a>>,
+    /// The aims of each round. If a round has several, they are crashes in the same situation.
+    rounds: Vec<Vec<Aim<'a>>>,
     /// The evidence rows that tell the coverage summary how many points exist in total.
     pub totals: Vec<Row>,
-    /// The list that `aims` were taken from. It generates their coverage rows.
+    /// The list that has the aims. It generates their coverage rows.
     list: AimList<'a>,
 }
 
@@ -139,11 +150,46 @@ pub fn weighted_themes(system: &SystemFile, focus: &Focus) -> Vec<(Theme, usize)
 
 /// Selects the faults for plan `number` of the short rounds family, which injects one fault per round at a recorded
 /// point. This may perform recording runs, and returns `None` if they found nothing to target.
-pub fn select_batch<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: u64) -> Option<Batch<'a>> {
+pub fn select_batch<'a>(
+    recordings: &RecordingsView<'a>,
+    subject: Option<Situation>,
+    focus: &Focus,
+    number: u64,
+) -> Option<Batch<'a>> {
+    let themes = weighted_themes(&recordings.variants().first()?.system, focus);
+    let other_themes: Vec<_> = themes.iter().copied().filter(|(theme, _)| *theme != Theme::Crashes).collect();
+    if focus.is_from_user || other_themes.len() == themes.len() || number >= FIRST_PASS_PLANS_MAX {
+        return select_from_lists(recordings, focus, &themes, number);
+    }
+
+    let is_for_pass =
+        |number: &u64| other_themes.is_empty() || FIRST_PASS_CYCLE[*number as usize % FIRST_PASS_CYCLE.len()];
+    let share_count = (0..=number).filter(is_for_pass).count();
+    let shares = FirstPass::new(recordings).shares(subject, share_count);
+    let number_in_lists = number.saturating_sub(shares.len() as u64);
+    match shares.get(share_count - 1) {
+        None => select_from_lists(recordings, focus, &themes, number_in_lists),
+        Some(_) if !is_for_pass(&number) => select_from_lists(recordings, focus, &other_themes, number_in_lists),
+        Some(share @ &Share { variant, group, .. }) => {
+            let list = AimList::new(recordings, focus, variant, Theme::Crashes, group);
+            let totals = coverage::total_rows(recordings, variant, &list, focus);
+            Some(Batch { theme: Theme::Crashes, variant, may_vary: false, rounds: share.rounds(), totals, list })
+        }
+    }
+}
+
+/// Selects the faults for plan `number` from the lists of aims for these weighted `themes`. Returns `None` if the lists
+/// are empty.
+fn select_from_lists<'a>(
+    recordings: &RecordingsView<'a>,
+    focus: &Focus,
+    themes: &[(Theme, usize)],
+    number: u64,
+) -> Option<Batch<'a>> {
     let mut exhausted_batch = None;
     // If a list is empty or exhausted, try the list of the next plan number instead.
     for attempt in 0..LIST_ATTEMPTS {
-        let Some(selected) = select_list(recordings, focus, number.wrapping_add(attempt)) else { continue };
+        let Some(selected) = select_list(recordings, focus, themes, number.wrapping_add(attempt)) else { continue };
         let SelectedList { theme, group, variant, earlier_plans } = selected;
         let list = AimList::new(recordings, focus, variant, theme, group);
         let aim_count = list.aim_count();
@@ -151,7 +197,10 @@ pub fn select_batch<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: 
             continue;
         }
 
-        let round_count = rounds_per_plan(recordings, variant, group).min(PASSES_UNTIL_EXHAUSTED * aim_count);
+        // Only a crash keeps a command from finishing its work, so other faults get one chance in each plan.
+        let has_one_chance = theme != Theme::Crashes && list.needs_first_calls();
+        let rounds_max = if has_one_chance { 1 } else { PASSES_UNTIL_EXHAUSTED * aim_count };
+        let round_count = rounds_per_plan(recordings, variant, group).min(rounds_max);
         let completed_passes = earlier_plans.saturating_mul(round_count) / aim_count;
         // A plan that reaches this list only as a fallback takes a distant slice, so that it does not repeat a plan
         // that selects the list at its first attempt.
@@ -161,7 +210,8 @@ pub fn select_batch<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: 
         // Holds never vary the choices, because other values might start other programs, which lack the functions.
         let may_vary = theme != Theme::Holds && completed_passes > 0;
 
-        let batch = Batch { theme, variant, may_vary, aims, totals, list };
+        let rounds = aims.into_iter().map(|aim| vec![aim]).collect();
+        let batch = Batch { theme, variant, may_vary, rounds, totals, list };
         if completed_passes < PASSES_UNTIL_EXHAUSTED || earlier_plans.is_multiple_of(PASSES_UNTIL_EXHAUSTED) {
             return Some(batch);
         }
@@ -183,9 +233,14 @@ struct SelectedList<'a> {
 /// Decides what plan `number` of the short rounds family tests: the kind of fault, the group of activities during which
 /// to inject it, and the system's configuration. Consecutive plans cycle through each of these by weight. Returns
 /// `None` if there is nothing to choose from.
-fn select_list<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: u64) -> Option<SelectedList<'a>> {
+fn select_list<'a>(
+    recordings: &RecordingsView<'a>,
+    focus: &Focus,
+    themes: &[(Theme, usize)],
+    number: u64,
+) -> Option<SelectedList<'a>> {
     let largest = recordings.variants().first()?;
-    let (theme, number_in_theme) = select_weighted(&weighted_themes(&largest.system, focus), number)?;
+    let (theme, number_in_theme) = select_weighted(themes, number)?;
     let (group, number_in_group) = select_weighted(&weighted_groups(largest, focus, theme), number_in_theme)?;
     let variants = weighted_variants(recordings, focus, theme, group);
     let (variant, earlier_plans) = select_weighted(&variants, number_in_group)?;
@@ -196,10 +251,7 @@ fn select_list<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: u64) 
 /// each with its relative share of the plans. `largest` is the system's configuration with the most machines.
 fn weighted_groups(largest: &Variant, focus: &Focus, theme: Theme) -> Vec<(SituationGroup, usize)> {
     let system = &largest.system;
-    let mut groups: Vec<SituationGroup> =
-        largest.situations().iter().map(|situation| situation.group(system)).collect();
-    groups.sort();
-    groups.dedup();
+    let groups = largest.groups();
 
     // A procedure or the upgrade yields only one round per plan, and needs its own recording run. So the other weights
     // grow with the number of these groups, which leaves them a small share in total.
@@ -211,9 +263,9 @@ fn weighted_groups(largest: &Variant, focus: &Focus, theme: Theme) -> Vec<(Situa
     let mut weighted = Vec::new();
     for group in groups {
         let weight = match group {
-            SituationGroup::Main if has_commands => 6 * scale,
-            SituationGroup::Main => 3 * scale,
-            SituationGroup::Returns => scale,
+            SituationGroup::Main if has_commands => 5 * scale,
+            SituationGroup::Main => 4 * scale,
+            SituationGroup::Returns => 2 * scale,
             SituationGroup::OneOff(_) => 2,
         };
         let is_named = !focus.named_situations(system, &largest.situations_in(group)).is_empty();
@@ -295,8 +347,13 @@ impl PlanBuilder<'_> {
         plan.knobs.set(knobs::LOAD, OPERATIONS_PER_CLIENT * client_count);
 
         let mut rounds = ShortRounds::new(Chain::new(self), focus, plan.knobs.get(knobs::SYNC_TIME));
-        for aim in &batch.aims {
-            for steps in rounds.add_round(aim) {
+        // A command that works only once goes first, and is interrupted a little later in each round. It then still has
+        // work to do in the next one.
+        let mut ordered = batch.rounds.clone();
+        ordered.sort_by_key(|aims| aims[0].time_in_first_call().unwrap_or(Nanos(u64::MAX)));
+        rounds.start(ordered[0][0].situation);
+        for aims in &ordered {
+            for (aim, steps) in rounds.add_round(aims) {
                 rounds.chain.builder.aims.extend(batch.list.attempt_rows(aim, steps, focus));
             }
         }

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::spec::{
     SystemFile,
+    operator::ProcedureAction,
     steps::{Action, StepKind, Target},
 };
 
@@ -86,6 +87,13 @@ impl Situation {
     /// has its own recording run, and a plan with short rounds includes it at most once.
     pub fn is_one_off(self, system: &SystemFile) -> bool {
         self == Self::Upgrade || matches!(self, Self::Admin(admin) if !system.operator.admins[admin].is_command)
+    }
+
+    /// Whether the situation is a single admin command that runs on a node itself, where faults can hit it.
+    pub fn is_local_command(self, system: &SystemFile) -> bool {
+        let Self::Admin(admin) = self else { return false };
+        let table = &system.operator.admins[admin];
+        table.is_command && matches!(&table.steps[0].action, ProcedureAction::Run(command) if command.is_local)
     }
 
     /// Whether a machine returns to the cluster after an outage in this situation.

@@ -37,7 +37,7 @@ const MANY_ADMINS_CYCLE: Cycle = Cycle { length: 12, slots: |slots| slots.with_m
 /// The order of plan families for a system with a few `[admin.NAME]` tables.
 const ADMINS_CYCLE: Cycle = Cycle { length: 12, slots: |slots| slots.with_admins };
 /// The order of plan families for a cluster without admin tables, if faults can take a machine away from its peers.
-const PEERS_CYCLE: Cycle = Cycle { length: 7, slots: |slots| slots.with_peers };
+const PEERS_CYCLE: Cycle = Cycle { length: 10, slots: |slots| slots.with_peers };
 /// The order of plan families if no other cycle applies, for example for a single server without admin tables.
 const DEFAULT_CYCLE: Cycle = Cycle { length: 3, slots: |slots| slots.otherwise };
 /// The order in which plan families fill the slots that the other cycles leave open.
@@ -59,6 +59,9 @@ const SEED_BLOCK_SIZE: u64 = 12;
 /// The number of blocks of seeds, starting at seed 1, that are assigned to plan families in order, without shuffling.
 const UNSHUFFLED_BLOCKS: u64 = 3;
 
+/// The fixed-point value that stands for the length of one period of a [`WeightedRoundRobin`].
+const SCALE: usize = 1 << 24;
+
 /// Returns the zero-based position of a seed in the order in which plan families take turns.
 ///
 /// This is `seed - 1` for the first seeds. Later ones are shuffled within small blocks, because a shard runs every nth
@@ -75,7 +78,7 @@ pub fn turn_index(seed: u64) -> u64 {
 /// Lets `(item, weight)` pairs take turns in a weighted round robin. Returns the item that gets turn `number`, and how
 /// many turns it had before. Returns `None` if no item has a positive weight.
 pub fn select_weighted<T: Copy>(items: &[(T, usize)], number: u64) -> Option<(T, u64)> {
-    let round_robin = WeightedRoundRobin::new(items.iter().map(|(_, weight)| *weight));
+    let round_robin = WeightedRoundRobin::in_order(items.iter().map(|(_, weight)| *weight));
     let (index, earlier_turns) = round_robin.turn(number)?;
     Some((items[index].0, earlier_turns))
 }
@@ -91,22 +94,30 @@ pub struct WeightedRoundRobin {
 impl WeightedRoundRobin {
     /// Builds the schedule for items with these weights. An item is identified by its index in `weights`.
     pub fn new(weights: impl Iterator<Item = usize>) -> Self {
-        /// The fixed-point value that stands for the length of one period of the schedule.
-        const SCALE: usize = 1 << 24;
         /// `SCALE` divided by the golden ratio. Its multiples are spread evenly, so each item gets a different phase.
         const GOLDEN_STEP: usize = 0x9e_3779;
         /// With more items than this, the schedule staggers their first turns.
         const UNSTAGGERED_ITEMS_MAX: usize = 8;
 
         let weights: Vec<usize> = weights.collect();
+        if weights.len() <= UNSTAGGERED_ITEMS_MAX {
+            return Self::in_order(weights.into_iter());
+        }
+        Self::with_phases(weights, |item| (item * GOLDEN_STEP + SCALE / 2) % SCALE)
+    }
+
+    /// Builds a schedule in which the items get their first turns in the order of their weights, however many they are.
+    pub fn in_order(weights: impl Iterator<Item = usize>) -> Self {
+        Self::with_phases(weights.collect(), |_| SCALE / 2)
+    }
+
+    /// Builds a schedule in which an item divides the period into `weight` equal intervals. Its `phase`, a fraction of
+    /// [`SCALE`], says where in each one it has its turn.
+    fn with_phases(weights: Vec<usize>, phase: fn(usize) -> usize) -> Self {
         let mut schedule = Vec::new();
         for (item, weight) in weights.iter().enumerate() {
             schedule.extend((0..*weight).map(|turn| (item, turn)));
         }
-
-        // An item divides the period into `weight` equal intervals. Its phase says where in each one it has its turn.
-        let is_staggered = weights.len() > UNSTAGGERED_ITEMS_MAX;
-        let phase = |item: usize| if is_staggered { (item * GOLDEN_STEP + SCALE / 2) % SCALE } else { SCALE / 2 };
         schedule.sort_by_cached_key(|(item, turn)| (turn * SCALE + phase(*item)) / weights[*item]);
         Self { weights, schedule }
     }
@@ -156,7 +167,7 @@ impl<'a> Turn<'a> {
             Family::LongRounds if !recordings.can_check() => Self { pace: Pace::Timed, ..turn },
             // A sweep needs clients that pause for a check. Other clients' data may be wrong until they finish.
             Family::Sweep if !recordings.can_check() => substitute(SUBSTITUTE_OFFSET),
-            Family::ShortRounds => match short_rounds::select_batch(recordings, focus, number) {
+            Family::ShortRounds => match short_rounds::select_batch(recordings, subject, focus, number) {
                 Some(batch) => Self { batch: Some(batch), ..turn },
                 None => substitute(2 * SUBSTITUTE_OFFSET),
             },
@@ -258,11 +269,11 @@ mod tests {
     #[test]
     fn families_take_turns_in_the_expected_order() {
         for (cycle, expected) in [
-            (SUBJECT_CYCLE, ".ARA."),
+            (SUBJECT_CYCLE, ".AAR."),
             (FOCUS_CYCLE, "AAARAAAA"),
             (MANY_ADMINS_CYCLE, ".AAA.ALA.AA."),
             (ADMINS_CYCLE, ".ARA..L.A.A."),
-            (PEERS_CYCLE, ".LAR.LR"),
+            (PEERS_CYCLE, ".LARALR.LR"),
             (DEFAULT_CYCLE, ".A."),
             (OPEN_SLOTS_CYCLE, "BRSARDRABRSARRRABRSARRRF"),
         ] {

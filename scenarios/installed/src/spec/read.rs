@@ -253,7 +253,7 @@ fn read_limits(run: Option<&Fields<'_, '_>>) -> Result<Limits, PlanError> {
     let run_key = |key| run.and_then(|run| run.spot(key));
 
     let mut limits = Limits {
-        time: read_or(run_key("time"), Nanos::secs(30))?,
+        time: read_or(run_key("time"), super::DEFAULT_TIME)?,
         recovery: read_or(run_key("recovery"), Nanos::secs(60))?,
         faults: Vec::new(),
         disk: DiskModel::Ext4,

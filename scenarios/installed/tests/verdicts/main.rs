@@ -5,6 +5,7 @@
 
 mod assertions;
 mod blame;
+mod breadth;
 mod cache;
 mod calls;
 mod cases;

@@ -141,6 +141,15 @@ pub struct AimClass<'a> {
     word_count: u32,
 }
 
+impl Aim<'_> {
+    /// If the aim is in the first call of a command that works only once, returns how long after its start it occurs.
+    pub fn time_in_first_call(&self) -> Option<Nanos> {
+        let Site::Point(point, occurrence) = self.site else { return None };
+        let index = if let Occurrence::Nth(nth) = occurrence { nth as usize - 1 } else { 0 };
+        point.times.get(index).copied().filter(|_| point.is_in_first_call_only)
+    }
+}
+
 impl Site<'_> {
     /// Returns the name of the crash point, call or function, for coverage summaries.
     pub fn name(&self) -> &str {
@@ -163,7 +172,7 @@ impl Site<'_> {
 
 impl AimedFault {
     /// Returns the kind of step that injects this fault.
-    fn step_kind(self) -> StepKind {
+    pub fn step_kind(self) -> StepKind {
         match self {
             Self::Crash(crash) => crash.kind,
             Self::FailedCall => StepKind::FailedCall,
@@ -240,6 +249,12 @@ impl<'a> AimList<'a> {
         })
     }
 
+    /// Whether most of the aims are in the first call of a command that works only once.
+    pub fn needs_first_calls(&self) -> bool {
+        let aims = self.classes.iter().flat_map(|class| &class.aims);
+        2 * aims.filter_map(Aim::time_in_first_call).count() as u64 > self.aim_count()
+    }
+
     /// Returns the total number of aims in all classes.
     pub fn aim_count(&self) -> u64 {
         self.classes.iter().map(|class| class.aims.len() as u64).sum()
@@ -283,16 +298,15 @@ impl<'a> AimList<'a> {
         let words = focus.words_for_situation(&self.variant.system, situation);
         let crashes = possible_crashes(&self.variant.system, situation);
 
-        let mut points: Vec<&FaultPoint> = record.crash_points.iter().collect();
-        points.sort_by_key(|point| (point.is_also_in_work, record.crash_order(point)));
-        let sites = points.into_iter().flat_map(|point| {
-            occurrences_to_crash_at(point, situation).iter().map(move |occurrence| Site::Point(point, *occurrence))
+        let sites = record.ordered_crash_points().into_iter().flat_map(|point| {
+            occurrences_to_crash_at(point, situation).into_iter().map(move |occurrence| Site::Point(point, occurrence))
         });
         self.add_classes(focus, words, 2 * record.crash_weight(), cross_product(situation, sites, &crashes));
 
-        // A clean stop does not leave a partial record.
+        // A server's clean stop does not leave a partial record, but the signal can interrupt a command anywhere.
+        let is_local_command = situation.is_local_command(&self.variant.system);
         let mut hard_crashes = crashes.clone();
-        hard_crashes.retain(|crash| crash.step_kind() != StepKind::Restart);
+        hard_crashes.retain(|crash| is_local_command || crash.step_kind() != StepKind::Restart);
         let writes = record.repeated_writes().map(|call| Site::Point(call, Occurrence::Any));
         let write_weight = if words == 0 { 3 } else { 12 };
         self.add_classes(focus, words, write_weight, cross_product(situation, writes, &hard_crashes));
@@ -473,7 +487,7 @@ fn functions_named_by_focus<'a>(
 
 /// Returns the ways in which short rounds can crash this system during `situation`, in the order in which they try
 /// them. A program that is already stopping cannot get another clean stop.
-fn possible_crashes(system: &SystemFile, situation: Situation) -> Vec<AimedFault> {
+pub fn possible_crashes(system: &SystemFile, situation: Situation) -> Vec<AimedFault> {
     let mut crashes = if system.members().count() == 1 {
         CRASHES.map(|kind| Crash { kind, on_all_machines: false }).to_vec()
     } else {
@@ -489,14 +503,14 @@ fn possible_crashes(system: &SystemFile, situation: Situation) -> Vec<AimedFault
 
 /// Returns the occurrences of a crash point at which short rounds crash: a late one, the first and a random one, if it
 /// occurs often enough. For a point in normal client work, a random occurrence is enough.
-fn occurrences_to_crash_at(point: &FaultPoint, situation: Situation) -> &'static [Occurrence] {
-    if point.is_also_in_work || situation == Situation::Work {
-        return &[Occurrence::Any];
-    }
+/// In a command that works only once, each occurrence gets its own crash.
+pub fn occurrences_to_crash_at(point: &FaultPoint, situation: Situation) -> Vec<Occurrence> {
     match point.count {
-        0 | 1 => &[Occurrence::Nth(1)],
-        2 => &[Occurrence::Late, Occurrence::Nth(1)],
-        _ => &[Occurrence::Late, Occurrence::Nth(1), Occurrence::Any],
+        _ if point.is_also_in_work || situation == Situation::Work => vec![Occurrence::Any],
+        0 | 1 => vec![Occurrence::Nth(1)],
+        _ if point.is_in_first_call_only => (1..=point.times.len() as u64).map(Occurrence::Nth).collect(),
+        2 => vec![Occurrence::Late, Occurrence::Nth(1)],
+        _ => vec![Occurrence::Late, Occurrence::Nth(1), Occurrence::Any],
     }
 }
 

@@ -156,7 +156,10 @@ impl ShortRounds<'_, '_, '_> {
         let builder = &mut *self.chain.builder;
         let has_long_holds = builder.system.searches_with(SearchPart::LongHolds);
         match during_hold {
-            DuringHold::Timers => builder.pick(&TIMER_HOLD_TIMES),
+            DuringHold::Timers => {
+                let time = builder.pick(&TIMER_HOLD_TIMES);
+                builder.limit_wait(time)
+            }
             DuringHold::Situation(Situation::Work) if !has_long_holds || builder.stream.ratio(3, 4) => {
                 log_uniform_time(&mut builder.stream, SHORT_HOLD_TIME)
             }

@@ -50,7 +50,7 @@ const COMMAND_GAP: RangeInclusive<Nanos> = Nanos::millis(5)..=Nanos::millis(1500
 
 /// If checking the data is slow, only one in this many short rounds ends with a `check` step. That is the case if the
 /// client has no `dump` command, so that a check reads each key, and each read starts a process.
-const ROUNDS_PER_SLOW_CHECK: u64 = 5;
+const ROUNDS_PER_SLOW_CHECK: u64 = 4;
 
 /// Generates the short rounds of one plan, each of which injects one fault at a recorded point. It remembers what
 /// earlier rounds did.
@@ -85,13 +85,24 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         }
     }
 
-    /// Adds the round that injects the fault of `aim` at its recorded point.
+    /// Prepares for a first round in `situation`. If that is another scenario's procedure, this scenario's subject runs
+    /// now, because it may be impossible afterwards.
+    pub fn start(&mut self, situation: Situation) {
+        let system = self.chain.builder.system;
+        if situation.is_one_off(system) && !self.focus.names_situation(system, situation) {
+            self.add_subject();
+        }
+    }
+
+    /// Adds the round that injects the faults of `aims` at their recorded points. Only crashes at points of the same
+    /// situation can share a round.
     ///
     /// Returns the steps that must take effect for the coverage summary to count a hit. There is one entry for each
-    /// attempt, and there are several attempts if each replica waits for the crash point separately.
+    /// attempt, and an aim has several attempts if each replica waits for the crash point separately.
     ///
     /// Adds and returns nothing if the round needs an admin procedure or an upgrade that the plan already contains.
-    pub fn add_round(&mut self, aim: &Aim<'_>) -> Vec<AimSteps> {
+    pub fn add_round<'r, 'p>(&mut self, aims: &'r [Aim<'p>]) -> Vec<(&'r Aim<'p>, AimSteps)> {
+        let aim = &aims[0];
         if let AimedFault::Hold(DuringHold::Situation(overlapping)) = aim.fault
             && !self.claim(overlapping)
         {
@@ -111,7 +122,20 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
         self.add_preparation(aim, &main_node);
         let has_background_fault = !aim.situation.is_return() && self.maybe_start_background_fault();
-        let attempts = self.add_aimed_fault(aim, &main_node);
+        let mut attempts: Vec<_> =
+            self.add_aimed_fault(aim, &main_node).into_iter().map(|steps| (aim, steps)).collect();
+        let start = attempts[0].1.begin as u64;
+        for further in &aims[1..] {
+            let (AimedFault::Crash(crash), Site::Point(point, occurrence)) = (further.fault, further.site) else {
+                unreachable!("only crashes at points share a round")
+            };
+            let node = self.pick_node_for_point(aim.situation, point);
+            let nth = self.pick_occurrence(aim.situation, point, occurrence);
+            let when = self.when_to_crash(point, start, node.as_deref(), nth, crash.kind);
+            let down = self.chain.builder.short_outage();
+            let action = self.chain.builder.fault_action(crash.kind, Target::new(SAME), down);
+            attempts.push((further, aim_steps(start, self.chain.branch(when, action))));
+        }
         if has_background_fault {
             self.chain.then(Action::Heal { node: None });
         }
@@ -124,6 +148,12 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
     /// If the scenario tests an operator task or the upgrade, the run must reach it even if no round does. So this
     /// first adds steps that run it, unless it can run only once and the plan already contains it.
     pub fn finish(mut self) {
+        self.add_subject();
+        self.chain.finish_with_crash(&self.affected_nodes);
+    }
+
+    /// Adds steps that run the operator task or the upgrade that the scenario tests, if that can still run.
+    fn add_subject(&mut self) {
         if !self.focus.is_from_user {
             for subject in self.focus.named_situations(self.chain.builder.system, &self.chain.builder.situations()) {
                 if self.claim(subject) {
@@ -133,7 +163,6 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
                 }
             }
         }
-        self.chain.finish_with_crash(&self.affected_nodes);
     }
 
     /// Returns whether the plan can still include the activity `situation`. An admin procedure or the upgrade can occur
@@ -197,6 +226,10 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
             self.chain.work(writes);
         }
 
+        // A random command could be this one, which would leave it nothing to do.
+        if aim.time_in_first_call().is_some() {
+            return;
+        }
         if aim.situation == Situation::Upgrade {
             self.upgrade_some_peers(main_node);
         } else if aim.situation.is_one_off(self.chain.builder.system) && self.chain.builder.stream.ratio(1, 2) {
@@ -501,6 +534,11 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
             self.chain.check();
         } else {
             self.check_unless_slow();
+        }
+
+        // The next round needs the command unfinished, and the run repeats it after the faults anyway.
+        if aim.time_in_first_call().is_some() {
+            return;
         }
 
         let system = self.chain.builder.system;

@@ -1,0 +1,110 @@
+//! Checks that plans have similar, small costs, and that the search goes broad before it repeats itself.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::{
+    folder::{CLIENT, Folder},
+    outcome::{
+        Outcome,
+        Sign::{Explored, Quotes},
+        expect, items,
+    },
+};
+
+/// Two machines that change files when they start and stop, so that each situation has points.
+const CLUSTER: &str = "[node.db]\ncommand = 'exec /here/keeper serve log'\n\
+    [node.peer]\nstores = 'nothing'\nready = 'true'\n\
+    command = 'touch a; mv a b; trap \"touch c; rm c; exit\" TERM; sleep 1d & wait'\n";
+
+fn plan(folder: &Folder, seed: u64) -> String {
+    expect(folder.line(&format!("plan system.toml --seed {seed}")), 0, &[]).text
+}
+
+/// Returns the value of a key in a step's line.
+fn field<'a>(step: &'a str, key: &str) -> &'a str {
+    step.split(&format!(" {key} = ")).nth(1).unwrap().split([',', ' ']).next().unwrap().trim_matches('"')
+}
+
+/// Returns the coverage of crash points, by situation.
+fn crash_points(found: &Outcome) -> Vec<&Value> {
+    let kind = items(&found.json["explored"]).find(|kind| kind["kind"] == "crash point").unwrap();
+    kind["situations"].as_object().unwrap().values().collect()
+}
+
+#[test]
+fn no_family_has_expensive_plans() {
+    let folder = Folder::new(&format!("{CLUSTER}{}", CLIENT.replace("10s", "8s")));
+    // Each text shows that the seed still has its family. The limits are about one and a half times today's costs.
+    for (seed, text, events_max) in [
+        (1, "\"time\"", 40_000),
+        (2, "busiest", 60_000),
+        (3, "\"load\"", 75_000),
+        (4, "await", 55_000),
+        (11, "sweep", 40_000),
+        (13, "\"hold\"", 75_000),
+    ] {
+        let plan = plan(&folder, seed);
+        assert!(plan.contains(text), "{plan}");
+        folder.write("target/plan.toml", &plan);
+        let found = expect(folder.line("replay target/plan.toml"), 0, &[]);
+        let [events, time_ns] = ["events", "time_ns"].map(|field| found.run()[field].as_u64().unwrap());
+        assert!(events <= events_max, "seed {seed} has {events} events");
+        // The checks after the faults take about 20 of these seconds.
+        assert!(time_ns < 80_000_000_000, "seed {seed} takes {time_ns} simulated nanoseconds");
+    }
+}
+
+#[test]
+fn the_first_seeds_bring_each_kind_of_fault_to_each_situation() {
+    let folder = Folder::new(&format!("{CLUSTER}[run]\nfaults = ['kill', 'restart', 'hold', 'failed-call']\n"));
+    // Maps an aimed fault and the step that starts its situation to their first seed.
+    let mut first_seeds = BTreeMap::new();
+    for seed in 1..=35 {
+        let plan = plan(&folder, seed);
+        let steps: Vec<&str> = plan.lines().filter(|line| line.contains(" do = ")).collect();
+        for step in steps.iter().filter(|step| step.contains(" on = ")) {
+            let start = steps[field(step, "after").parse::<usize>().unwrap() - 1];
+            first_seeds.entry(format!("{} after {}", field(step, "do"), field(start, "do"))).or_insert(seed);
+        }
+    }
+    // These steps begin a start, a clean stop, and a machine's return.
+    for (fault, seeds_max) in [("kill", [3, 3, 5]), ("hold", [15, 15, 35]), ("failed-call", [20, 20, 35])] {
+        for (start, seed_max) in ["kill", "restart", "heal"].into_iter().zip(seeds_max) {
+            let first = first_seeds.get(&format!("{fault} after {start}"));
+            assert!(first.is_some_and(|seed| *seed <= seed_max), "{first_seeds:?}");
+        }
+    }
+}
+
+#[test]
+fn every_crash_point_gets_a_fault_before_any_gets_its_third() {
+    let start = "for name in a b c d e f g h i j k l; do mkdir -p $name; touch $name/new; mv $name/new $name/old; done";
+    let folder = Folder::new(&format!(
+        "[node.db]\ncommand = '{start}; exec /here/keeper serve log'\n\
+         [admin.one]\nlocal = true\ncommand = 'rm -f x; touch x; rm x'\n\
+         [admin.two]\nlocal = true\ncommand = 'rm -f y; touch y; rm y'\n[run]\nfaults = ['kill']\n"
+    ));
+    let found = expect(folder.line("run system.toml --seeds 2..4"), 0, &[Explored("crash point", "start")]);
+    for situation in crash_points(&found) {
+        let hit = situation["hit"].as_object().unwrap();
+        assert_eq!(situation["total"], hit.len() + items(&situation["never_came"]).count(), "{situation}");
+        assert!(hit.values().all(|ways| ways["kill of one"].as_u64().unwrap() <= 2), "{situation}");
+    }
+}
+
+#[test]
+fn crashes_reach_each_file_operation_of_a_command_that_works_once() {
+    let run = |replace: &str| {
+        Folder::new(&format!(
+            "[node.pc]\nsetup = 'touch 1 2 3 4 5 6 7 8; sync'\ncommand = 'exec sleep 1d'\nready = 'true'\n\
+             [admin.tool]\nlocal = true\ncommand = '''[ -e done ] && exit; for name in 1 2 3 4 5 6 7 8; do \
+             cp $name $name.new || exit; {replace} mv $name.new $name; done; touch done'''\n\
+             [run]\nfaults = ['kill']\nrecovery = '2s'\n"
+        ))
+        .line("run system.toml tool --seeds 2..8 --fail-fast")
+    };
+    expect(run("[ $name != 6 ] || mv 6 9;"), 1, &[Quotes("No such file")]);
+    expect(run(""), 0, &[Explored("crash point", "admin tool")]);
+}
