@@ -19,8 +19,8 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import replace
 from pathlib import Path
 
-import aimed_faults
 import bug
+import crash_points
 import meter
 import planted_bugs
 import public_bugs
@@ -33,7 +33,7 @@ ROOT = HERE.parent.parent
 
 INTERRUPTED = 130
 
-# The defaults for a bug with a small file. The first is also that of `aimed-faults`.
+# The defaults for a bug with a small file.
 CPU_SECONDS = 120
 REPLAYS_MAX = 5
 
@@ -65,7 +65,7 @@ def options() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     groups = "`planted` (the default), its halves `planted-bugs` and `controls`, `open`, `sealed`, or `public`"
-    add("names", nargs="*", metavar="NAME", help=f"a bug, a control, `aimed-faults`, or a group: {groups}")
+    add("names", nargs="*", metavar="NAME", help=f"a bug, a control, or a group: `crash-points`, {groups}")
     add("--seeds", type=seeds, action="append", metavar="A..B", help="repeatable (default: 1..20; fuzz: from 1)")
     add("--jobs", type=int, default=1, metavar="N", help="trials at the same time (default: 1)")
     add("--out", type=Path, default=ROOT / "target/jobs/benchmark", metavar="DIR", help="outside of /tmp")
@@ -77,8 +77,8 @@ def options() -> argparse.ArgumentParser:
     add("--no-baseline", action="store_true", help="leaves out the contenders without a setting")
     add = parser.add_argument_group("cases").add_argument
     add("--planted", type=Path, default=HERE / "planted", metavar="DIR", help="another server with planted bugs")
-    budget = f"the budget of an open or sealed bug and of `aimed-faults` (default: {CPU_SECONDS}), or of a planted bug"
-    add("--cpu-seconds", type=float, metavar="S", help=budget)
+    budget = f"the budget of an open or sealed bug (default: {CPU_SECONDS}), of a planted bug"
+    add("--cpu-seconds", type=float, metavar="S", help=f"{budget}, or of `crash-points` ({crash_points.CPU_SECONDS})")
     add("--list", type=Path, metavar="FILE", help="the bugs of `public` (default: ci/benchmark/bugs/list.toml)")
     add("--group", default=bug.TUNING, metavar="NAME", help=f"the group within that list (default: {bug.TUNING})")
     add("--releases", type=Path, default=ROOT / "target/jobs/releases", metavar="DIR", help="gets the old releases")
@@ -132,11 +132,12 @@ def chosen_cases(parser: argparse.ArgumentParser, args: argparse.Namespace) -> l
     short = replace(long, cpu_seconds_max=args.cpu_seconds or CPU_SECONDS, replays_max=replays_max)
     if args.check_plans:
         return [KeptPlan(one, short, not args.skip_fixed) for one in small]
+    points_seconds = args.cpu_seconds or crash_points.CPU_SECONDS
     return [
         *planted,
         *(public_bugs.Public([one], short) for one in small),
         *public_bugs.campaigns([one for one in listed if one.name in names], long),
-        *([aimed_faults.AimedFaults(short)] if aimed_faults.NAME in names else []),
+        *(crash_points.CrashPoints(name, points_seconds) for name in crash_points.NAMES if name in names),
     ]
 
 
@@ -147,7 +148,8 @@ def chosen_names(
     controls = {name for name in planted if name.startswith(planted_bugs.CONTROL)}
     sets = {group: set(bug.names_in(group)) for group in bug.SETS}
     small = {name for members in sets.values() for name in members}
-    meanings = {name: {name} for name in (*planted, *listed, *small, aimed_faults.NAME)}
+    meanings = {name: {name} for name in (*planted, *listed, *small, *crash_points.NAMES)}
+    meanings[crash_points.GROUP] = set(crash_points.NAMES)
     # A bug can have a directory and be in a list. Its bare name means the directory, unless `--list` is given.
     meanings |= {Path(name).name: {name} for name in small if not (args.list and Path(name).name in listed)}
     meanings |= {"planted": planted, "planted-bugs": planted - controls, "controls": controls, "public": listed, **sets}

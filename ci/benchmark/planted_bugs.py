@@ -106,9 +106,9 @@ def read(directory: Path, servers: Path, budget_seconds: float | None) -> list[P
     return bugs + [Planted(CONTROL + file.stem, file, servers) for file in sorted(directory.glob("*.toml"))]
 
 
-def build(directory: Path, servers: Path) -> None:
+def build(directory: Path, servers: Path, *flags: str) -> None:
     """Compiles the two releases of the server."""
     servers.mkdir(parents=True, exist_ok=True)
     for release in (1, 2):
         program = servers / f"server-{release}"
-        subprocess.run(["cc", "-O1", f"-DRELEASE={release}", "-o", program, directory / "server.c"], check=True)
+        subprocess.run(["cc", "-O1", f"-DRELEASE={release}", *flags, "-o", program, directory / "server.c"], check=True)

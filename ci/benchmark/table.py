@@ -47,13 +47,9 @@ def cell(result: Result) -> str:
     if result.verdict in (Verdict.ERROR, Verdict.SHOWN, Verdict.NOT_SHOWN, Verdict.UNPROVEN):
         return str(result.verdict.value)
     if result.verdict is Verdict.MEASURED:
-        return f"{rate(result):.2f} per s: {result.faults} in {result.cpu_seconds:.1f} s ({result.runs})"
+        return f"{result.points} points in {result.cpu_seconds:.1f} s ({result.runs})"
     word = "MISSED" if result.verdict is Verdict.MISSED and result.is_required else result.verdict.value
     return f"{word} {result.cpu_seconds:.1f} s" + (f" ({result.runs})" if result.runs else "")
-
-
-def rate(result: Result) -> float:
-    return result.faults / result.cpu_seconds
 
 
 def totals(column: Column, first: Column) -> dict[str, str]:
@@ -70,8 +66,6 @@ def totals(column: Column, first: Column) -> dict[str, str]:
     mean = f"{statistics.geometric_mean(own / other for own, other in finds):.2f} of {len(finds)}" if finds else ""
     cost = f"{sum(own for own, _ in costs) / sum(other for _, other in costs):.2f}" if costs else ""
     searched, plans = having(column, Verdict.FOUND, Verdict.MISSED), having(column, Verdict.SHOWN, Verdict.NOT_SHOWN)
-    rates = [rate(result) for one in (column, first) for result in having(one, Verdict.MEASURED).values()]
-    has_gain = column is not first and len(rates) == 2 and rates[1] > 0
     return {
         "plans that show their bug": f"{len(having(column, Verdict.SHOWN))} of {len(column)}" if plans else "",
         "bugs found": f"{len(found)} of {len(bugs)}" if searched else "",
@@ -80,7 +74,6 @@ def totals(column: Column, first: Column) -> dict[str, str]:
         "controls that pass": f"{len(having(column, Verdict.PASSES))} of {len(controls)}" if controls else "",
         "sum of controls": seconds(controls),
         "controls / A": cost,
-        "aimed faults / A": f"{rates[0] / rates[1]:.1f}" if has_gain else "",
     }
 
 

@@ -42,7 +42,7 @@ class Result:
     runs: int = 0
     remark: str = ""
     is_required: bool = False
-    faults: int = 0
+    points: int = 0
 
     def is_bad(self) -> bool:
         is_lost = self.is_required and self.verdict is Verdict.MISSED
