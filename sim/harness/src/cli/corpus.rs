@@ -252,7 +252,7 @@ fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
         record.first_campaign
     ));
     if record.is_unconfirmed {
-        output::print("not reproduced: the workers that repeated the run were killed\n");
+        output::print("not reproduced: the second run was killed or interrupted\n");
     }
     match std::fs::read_to_string(failure.dir.join(TEXT_REPORT_FILE)) {
         Ok(report) => output::print_guarded(&report),

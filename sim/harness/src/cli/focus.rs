@@ -98,6 +98,11 @@ fn find_plan_with_steps(
 }
 
 impl Until {
+    /// Whether this violation could stop the search. Its complete report, which takes a second run, decides that.
+    pub(super) fn may_be_reached(&self, known: &[known::KnownEntry], plan: &AnyPlan, done: &FinishedJob) -> bool {
+        self.text.is_some() && !known::accepts(known, plan, &done.result)
+    }
+
     /// Whether this run is a violation whose report contains the `--until` text, so that the search should stop. A
     /// failure that the user listed in `known` never counts: the command would stop at it, and then pass without having
     /// done its other runs.

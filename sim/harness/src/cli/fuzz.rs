@@ -389,6 +389,10 @@ impl Campaign {
             pool: self.pool,
             options: RunOptions { without_hash: !self.reporter.prints_hashes(), ..RunOptions::default() },
             generate_plan: &|seed| self.source.plan(seed),
+            will_keep: &|plan, done| {
+                limits.until.may_be_reached(&self.header.identity.known, plan, done)
+                    || self.corpus.would_save(plan, done, &self.header).unwrap_or(true)
+            },
             stop_if_setup_fails,
         };
         let mut handler = ResultHandler {

@@ -19,7 +19,7 @@ use std::{
     cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 pub(super) use self::print::report;
@@ -42,6 +42,7 @@ use crate::{
         seeds::Seeds,
         test::Experiments,
         tested::{Paths, TestedSystem},
+        worker::Job,
     },
     plan::Nanos,
     report::RunHistory,
@@ -311,6 +312,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
         pool,
         options,
         generate_plan: &|number| jobs.plan(number),
+        will_keep: &|plan, done| !campaign::known::accepts(&plan.body.known_failures, plan, &done.result),
         stop_if_setup_fails: system.needs_system_file,
     };
 
@@ -384,8 +386,23 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
             *files = save::save_failure(&args.out, plan, done, &build);
         }
     }
+    add_pages_of_known_failures(&runner, &mut results, &args.out)?;
     bar.finish_and_clear();
     Ok(results)
+}
+
+/// Writes an HTML report for the first run of each known failure. That takes a second run, which the others skip.
+fn add_pages_of_known_failures(runner: &PlanRunner<'_>, results: &mut Results, out: &Path) -> std::io::Result<()> {
+    let mut fingerprints = BTreeSet::new();
+    let build = LazyCell::new(campaign::build_id);
+    for FailedRun { plan, done, files } in results.failures.values_mut() {
+        if done.is_second_run_skipped && fingerprints.insert(done.result.verdict.fingerprint.clone()) {
+            let job = Job { options: runner.options.clone(), ..Job::new(done.number, plan) };
+            runner.pool.add_report(job, done)?;
+            *files = save::save_failure(out, plan, done, &build);
+        }
+    }
+    Ok(())
 }
 
 /// Returns the "Try next" suggestions that a bare `run` prints after all scenarios passed. They are empty for a system

@@ -6,6 +6,7 @@ mod corpora;
 mod histories;
 mod obligations;
 mod program;
+mod repeats;
 mod runs;
 mod setups;
 mod usage;

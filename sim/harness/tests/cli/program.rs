@@ -158,6 +158,11 @@ impl Script {
         text(&output.expect("the program starts"), status)
     }
 
+    /// Returns the number of runs so far, including second runs and controls.
+    pub fn run_count(&self) -> usize {
+        self.read("runs").lines().count()
+    }
+
     pub fn write(&self, name: &str, text: &str) {
         write(self.0.path(), name, text);
     }

@@ -14,6 +14,7 @@ use harness::{
     system::{FalliblePlanner, Setup, Unplanned},
     verdict::{Class, Verdict},
 };
+use rustix::process::{Signal, getpid, getppid, kill_process};
 
 /// The seed of the survey.
 const SURVEY: u64 = 1000;
@@ -45,6 +46,10 @@ impl Setup for Script {
 
     fn write(&self, _: &str, out: &mut String) {
         field::quote(&self.0, out);
+    }
+
+    fn known_failures(&self) -> Vec<String> {
+        self.0.split_whitespace().filter_map(|word| word.strip_prefix("known=")).map(str::to_owned).collect()
     }
 
     fn nodes(&self) -> Vec<String> {
@@ -90,6 +95,14 @@ fn verdict(plan: &Plan<Scripted>) -> Verdict {
     }
 }
 
+/// Signals the command that started this worker, and waits until it kills the worker.
+fn interrupt_command(signal: Signal) -> ! {
+    kill_process(getppid().expect("a worker has a parent"), signal).expect("the parent is running");
+    loop {
+        std::thread::park();
+    }
+}
+
 impl System for Scripted {
     const COMMAND: &'static str = "scripted";
     const NEEDS_SYSTEM_FILE: bool = true;
@@ -101,7 +114,15 @@ impl System for Scripted {
         let has = |word| plan.setup.has(word, plan.seed);
         let mut runs = OpenOptions::new().create(true).append(true).open("runs").expect("the folder is writable");
         runs.write_all(format!("{} {}\n", plan.seed, plan.steps.len()).as_bytes()).expect("the disk has room");
-        let mut outcome = Outcome { verdict: verdict(plan), ..Outcome::harness("", "") };
+        let number = std::fs::read_to_string("runs").expect("the file exists").lines().count();
+        let is_due = |word: &str| plan.setup.has(&format!("{word}-in-run-{number}"), plan.seed);
+        for (word, signal) in [("sigint", Signal::INT), ("sigterm", Signal::TERM)] {
+            if is_due(word) {
+                interrupt_command(signal);
+            }
+        }
+        let verdict = if is_due("passes") { Verdict::pass(1, 1, 1) } else { verdict(plan) };
+        let mut outcome = Outcome { verdict, ..Outcome::harness("", "") };
         outcome.history = options.report.then(Box::default);
         outcome.stats.began_ns = u64::from(!has("bad-setup"));
         let evidence = [
@@ -149,7 +170,13 @@ impl System for Scripted {
         Some(format!("look at `{}`", verdict.check))
     }
 
-    fn explain(_: &Plan<Self>) -> Vec<String> {
+    fn explain(plan: &Plan<Self>) -> Vec<String> {
+        if plan.setup.has("sigint-in-explanation", plan.seed) {
+            kill_process(getpid(), Signal::INT).expect("a process can signal itself");
+            while !harness::cli::interrupt::happened() {
+                std::thread::yield_now();
+            }
+        }
         vec!["the smallest loss".to_owned()]
     }
 }

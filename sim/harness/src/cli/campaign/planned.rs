@@ -34,6 +34,8 @@ pub struct PlanRunner<'a> {
     pub options: RunOptions,
     /// Generates the plan for a job number. The error holds the plan of a preliminary recording run that failed.
     pub generate_plan: &'a (dyn Fn(u64) -> PlanningResult + Sync),
+    /// Whether the command will keep a violation, given its plan and first run. If not, the pool does not repeat it.
+    pub will_keep: &'a (dyn Fn(&AnyPlan, &FinishedJob) -> bool + Sync),
     /// Whether to abandon all other jobs if the first one fails while it sets up the system, before any plan step.
     pub stop_if_setup_fails: bool,
 }
@@ -52,7 +54,7 @@ impl PlanRunner<'_> {
         let mut awaited_first_job = if self.stop_if_setup_fails { first_job } else { None };
 
         // Remember each plan instead of generating it again, because a recording run may end differently next time.
-        let running_plans = Mutex::new(BTreeMap::new());
+        let running_plans = Mutex::new(BTreeMap::<u64, PlanningResult>::new());
         let jobs = numbers.map(|number| {
             let planned = (self.generate_plan)(number);
             let job = Job::new(number, planned.as_ref().unwrap_or_else(|unplanned| &unplanned.recording));
@@ -60,9 +62,14 @@ impl PlanRunner<'_> {
             Job { options: self.options.clone(), ..job }
         });
 
+        let will_keep = |done: &FinishedJob| {
+            let plan = running_plans.lock().get(&done.number).and_then(|planned| planned.as_ref().ok().cloned());
+            plan.is_none_or(|plan| (self.will_keep)(&plan, done))
+        };
+
         let mut held_back = Vec::new();
         let mut setup_failed = false;
-        self.pool.run(jobs, |done| {
+        self.pool.search(jobs, &will_keep, |done| {
             let planned = running_plans.lock().remove(&done.number).expect("each job has a plan");
             let (plan, done) = finish_job(planned, done);
             if awaited_first_job.is_some_and(|first| first != done.number) {

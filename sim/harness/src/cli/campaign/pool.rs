@@ -7,6 +7,9 @@
 //! repeat a sample of the passing runs, as a spot check for determinism. If a run skips the trace hash to save time and
 //! then fails, the pool repeats it twice with hashing, so that there are two hashes to compare.
 //!
+//! A search (`run`, `test` or `fuzz`) does not repeat a violation that it will not keep. If it is interrupted while it
+//! repeats one, the first result stands and is marked as unconfirmed.
+//!
 //! If the two runs write different bytes, the result says where. That never discards a failure, because sound programs
 //! also write memory that they never initialised.
 //!
@@ -56,6 +59,9 @@ const WORKER_MEMORY_BYTES_MAX: u64 = 512 << 20;
 /// that it could not check that the run reproduces.
 const UNCONFIRMED_NOTE: &str = "\nreenact: not reproduced: the workers that repeated the run were killed twice, \
                                 perhaps because memory was short\n";
+
+/// The note that the pool appends to a violation's standard error if it was stopped during the second run.
+const INTERRUPTED_NOTE: &str = "\nreenact: not reproduced: the second run was interrupted\n";
 
 /// How often a thread that waits for a worker's reply checks whether the pool was stopped.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -113,6 +119,9 @@ pub struct Pool {
     pub extra_env: Option<(&'static str, &'static str)>,
 }
 
+/// Tells the pool whether a search will keep a violation, given its first run. The pool's threads call it.
+pub type WillKeep<'a> = &'a (dyn Fn(&FinishedJob) -> bool + Sync);
+
 /// The result of one job in the pool, after any repetition that checked whether it reproduces.
 #[derive(Debug)]
 pub struct FinishedJob {
@@ -124,8 +133,10 @@ pub struct FinishedJob {
     pub history: Option<Box<RunHistory>>,
     /// The tail of the worker's standard error during the run.
     pub stderr: String,
-    /// Whether the pool could not check that the run reproduces, because the workers that repeated it were killed.
+    /// Whether the pool could not check that the run reproduces, because the second run was killed or interrupted.
     pub is_unconfirmed: bool,
+    /// Whether the pool did not repeat this violation, because the search did not intend to keep it.
+    pub(crate) is_second_run_skipped: bool,
     /// The result of running the same plan without its faults, which shows whether they caused the failure. The pool
     /// leaves this empty, and commands fill it in.
     pub(crate) blame: Option<Blame>,
@@ -151,10 +162,16 @@ impl FinishedJob {
             history,
             stderr,
             is_unconfirmed: false,
+            is_second_run_skipped: false,
             blame: None,
             involved_operations,
             is_killed: false,
         }
+    }
+
+    /// Marks the run as not reproduced, and appends the reason to its standard error.
+    fn into_unconfirmed(self, note: &str) -> Self {
+        Self { stderr: self.stderr + note, is_unconfirmed: true, ..self }
     }
 }
 
@@ -192,7 +209,18 @@ impl Pool {
         mut jobs: impl Iterator<Item = Job> + Send,
         mut on_done: impl FnMut(FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
-        self.run_dyn(&mut jobs, &mut on_done)
+        self.run_dyn(&mut jobs, None, &mut on_done)
+    }
+
+    /// Runs the jobs of a search for failures. Unlike [`Pool::run`], it repeats only the violations that the caller
+    /// will keep, and delivers a violation even if its second run is interrupted.
+    pub fn search(
+        &self,
+        mut jobs: impl Iterator<Item = Job> + Send,
+        will_keep: WillKeep<'_>,
+        mut on_done: impl FnMut(FinishedJob) -> ControlFlow<()>,
+    ) -> std::io::Result<()> {
+        self.run_dyn(&mut jobs, Some(will_keep), &mut on_done)
     }
 
     /// Implements [`Pool::run`]: starts one thread per worker process, and passes their results to `on_done`. It has no
@@ -200,6 +228,7 @@ impl Pool {
     fn run_dyn(
         &self,
         jobs: &mut (dyn Iterator<Item = Job> + Send),
+        search: Option<WillKeep<'_>>,
         on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
         let jobs = &Mutex::new(jobs);
@@ -208,7 +237,7 @@ impl Pool {
             let (sender, deliveries) = mpsc::channel();
             for _ in 0..self.workers.max(1) {
                 let sender = sender.clone();
-                scope.spawn(move || self.feed_worker(jobs, &sender, stop));
+                scope.spawn(move || self.feed_worker(jobs, search, &sender, stop));
             }
             drop(sender);
 
@@ -235,6 +264,7 @@ impl Pool {
     fn feed_worker(
         &self,
         jobs: &Mutex<&mut (dyn Iterator<Item = Job> + Send)>,
+        search: Option<WillKeep<'_>>,
         deliveries: &mpsc::Sender<Delivery>,
         stop: &AtomicBool,
     ) {
@@ -242,7 +272,7 @@ impl Pool {
         while !self.should_stop(stop) {
             let next_job = jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
             let Some(job) = next_job else { break };
-            let Some(result) = self.run_job(&mut worker, &job, stop).transpose() else { continue };
+            let Some(result) = self.run_job(&mut worker, &job, search, stop).transpose() else { continue };
 
             let may_stop_pool = result.as_ref().is_ok_and(|done| is_failure(done.result.verdict.class));
             let (handled, handled_receiver) = mpsc::channel();
@@ -262,11 +292,13 @@ impl Pool {
     }
 
     /// Runs a job. If it fails and `confirm_failures` is set, or if it is picked for a determinism check, runs it again
-    /// in a fresh process and compares the results. Returns `None` if the pool was stopped.
+    /// in a fresh process and compares the results. Returns `None` if the pool was stopped, unless a `search` has
+    /// already seen a violation.
     fn run_job(
         &self,
         worker: &mut Option<Worker>,
         job: &Job,
+        search: Option<WillKeep<'_>>,
         stop: &AtomicBool,
     ) -> std::io::Result<Option<FinishedJob>> {
         let is_spot_checked = self.is_spot_checked(job.number);
@@ -276,12 +308,20 @@ impl Pool {
         }
         let Some(first) = self.run_retrying_if_killed(worker, &job, stop)? else { return Ok(None) };
 
+        let search = search.filter(|_| first.result.verdict.class.is_violation());
+        if !is_spot_checked && search.is_some_and(|will_keep| !will_keep(&first)) {
+            return Ok(Some(FinishedJob { is_second_run_skipped: true, ..first }));
+        }
+
         // A failure needs a trace hash, so repeat it if the run skipped hashing. Some systems hash their trace anyway,
         // and a worker that died left no trace to hash.
         let lacks_hash = job.options.without_hash && first.result.trace_hash == 0 && first.result.stats.steps > 0;
         job.options.without_hash = false;
         if lacks_hash && coverage::should_save(first.result.verdict.class) {
-            let hashed = self.run_job(worker, &job, stop)?;
+            let hashed = self.run_job(worker, &job, search, stop)?;
+            if search.is_some() && self.was_interrupted(hashed.as_ref()) {
+                return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));
+            }
             return Ok(hashed.map(|hashed| reconcile_with_hashed(first, hashed)));
         }
 
@@ -299,7 +339,37 @@ impl Pool {
             job.plan = plan;
         }
         let second = self.run_retrying_if_killed(worker, &job, stop)?;
+        if search.is_some() && self.was_interrupted(second.as_ref()) {
+            return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));
+        }
         Ok(second.map(|second| reconcile(first, second)))
+    }
+
+    /// Whether the repetition of a run was cut short. A job scheduler may signal every process, so after an interrupt,
+    /// a run without a verdict is no evidence against the first run.
+    fn was_interrupted(&self, repetition: Option<&FinishedJob>) -> bool {
+        let Some(FinishedJob { result: RunResult { verdict, .. }, .. }) = repetition else { return true };
+        self.is_over() && verdict.class == Class::Harness && verdict.check != NOT_REPEATABLE
+    }
+
+    /// Adds the data for an HTML report to a violation whose second run was skipped, by running `job` again. It adds
+    /// nothing if the pool is stopped, or if that run ends differently.
+    pub fn add_report(&self, mut job: Job, done: &mut FinishedJob) -> std::io::Result<()> {
+        if self.is_over() {
+            return Ok(());
+        }
+        job.limit = Some(self.run_timeout);
+        job.options.report = true;
+        if let Some(plan) = self.system.backend.plan_for_second_run(&job.plan, &done.result) {
+            job.plan = plan;
+        }
+        if let Some(second) = self.run_retrying_if_killed(&mut None, &job, &AtomicBool::new(false))?
+            && have_same_verdict(&done.result, &second.result)
+        {
+            done.history = second.history;
+            done.result.story = second.result.story.or(done.result.story.take());
+        }
+        Ok(())
     }
 
     /// Runs a job in a worker, and retries once if another program kills that worker. Returns `None` if the pool was
@@ -448,9 +518,7 @@ fn hit_same_real_time_limit(first: &RunResult, second: &RunResult) -> bool {
 /// If the second worker was killed, the first result stands and is marked as unconfirmed.
 fn reconcile(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     if second.is_killed {
-        let mut stderr = first.stderr;
-        stderr.push_str(UNCONFIRMED_NOTE);
-        return FinishedJob { stderr, is_unconfirmed: true, ..first };
+        return first.into_unconfirmed(UNCONFIRMED_NOTE);
     }
 
     let is_identical =

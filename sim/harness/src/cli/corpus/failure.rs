@@ -303,7 +303,8 @@ impl FailureRecord {
             time_ns: verdict.time_ns,
             plan_steps: plan.body.steps.len(),
             shrunk: None,
-            is_unconfirmed: done.is_unconfirmed,
+            // A run that looked like a duplicate is still saved if another process has changed the corpus since.
+            is_unconfirmed: done.is_unconfirmed || done.is_second_run_skipped,
             without_faults: done.blame.clone(),
             // With no ingredients to remove, the cause is known without shrinking.
             cause: ingredients.clone().filter(Vec::is_empty),

@@ -160,11 +160,8 @@ impl Reporter {
             let known = if run.is_known { "known " } else { "" };
             let headline = headline(verdict.class, &verdict.check, &verdict.fingerprint, &verdict.detail);
             let seed = run.seed;
-            let caveat = if done.is_unconfirmed {
-                "\n  not reproduced: the workers that repeated the run were killed"
-            } else {
-                ""
-            };
+            let caveat =
+                if done.is_unconfirmed { "\n  not reproduced: the second run was killed or interrupted" } else { "" };
             let without_faults = blame::lines(done.blame.as_ref());
             let dir = saved.dir.display();
             self.print(&format!("{known}{headline} (seed {seed}){caveat}\n{without_faults}  saved in {dir}\n"));

@@ -276,6 +276,10 @@ pub fn explanation_with_depth(plan: &AnyPlan, result: &RunResult, depth: Depth) 
         return String::new();
     }
     let lines = progress::during("searching for the cause", || plan.system.backend.explain(plan, result, depth));
+    // An aborted run looks like one that does not fail, so the explanation could be wrong.
+    if interrupt::happened() {
+        return String::new();
+    }
     lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script_section(plan, result)
 }
 

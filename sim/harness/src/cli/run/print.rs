@@ -314,6 +314,7 @@ fn failed_run_as_json(FailedRun { plan, done, files }: &FailedRun) -> serde_json
     object["armed"] = json!(done.result.is_armed());
     object["outcome"] = json!(outcome);
     object["without_faults"] = json!(done.blame);
+    object["unconfirmed"] = json!(done.is_unconfirmed);
     object["plan"] = json!(files.map(|files| &files.plan));
     object["report"] = json!(files.map(|files| &files.report));
     object["page"] = json!(files.and_then(|files| files.page.as_ref()));
