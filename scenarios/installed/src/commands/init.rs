@@ -54,6 +54,11 @@ const REDIS_CLUSTER_FILES: &[(&str, &str)] = files!["redis-cluster.toml", "clust
 /// All built-in templates, in the order in which `init` lists them.
 const SYSTEMS: &[Template] = &[
     Template {
+        name: "command",
+        description: "one command that changes files, such as a migration",
+        files: files!["command.toml", "command-migrate.sh"],
+    },
+    Template {
         name: "etcd",
         description: "etcd with three members, or one",
         files: files!["etcd.toml", "etcd.py", "etcd-admin.py", "etcd-workloads.py", "effects.py"],

@@ -25,9 +25,11 @@
 //! | `clients` | runs the client programs of all workloads, tells them which operations to perform, and counts those |
 //! | `successes` | decides whether each client operation, such as `write`, still worked after the fault-free first phase |
 //! | `operator` | queues the admin steps, and tracks the admin commands that are running |
+//! | `admin_attempts` | the executions of admin commands that a fault may have damaged |
 //! | `invariants` | runs the invariants' commands in the background during the fault phase |
 //! | `assertions` | handles the messages that programs send through the Antithesis SDKs |
 
+pub mod admin_attempts;
 pub mod assertions;
 pub mod breakpoints;
 pub mod calls;

@@ -10,6 +10,7 @@
 //! | `waiting_steps` | the `check`, `work` and `idle` steps |
 //! | `load_limit` | limits the client operations while a `work` step waits |
 //! | `procedures` | executes admin procedures |
+//! | `reruns` | queries the invariants before an interrupted admin command runs again |
 //! | `loss` | decides which writes a procedure may lose |
 //! | `stuck_procedure` | ends the fault phase early if a procedure is stuck |
 //! | `early_end` | ends the fault phase early if the plan has nothing left to do |
@@ -41,6 +42,7 @@ mod procedures;
 pub mod recovery;
 mod releases;
 pub mod requests;
+mod reruns;
 pub mod search_coverage;
 pub mod server_recovery;
 mod start;

@@ -12,6 +12,7 @@
 //! | `records` | records results for the checkers and the report |
 //! | `workload` | the trait through which a workload takes part in a run |
 //! | `data` | the traits for reading a workload's data before the final reads |
+//! | `answers` | remembers which nodes have answered during a check |
 //! | `dispatch` | forwards output, exits, file operations and messages to the parts and the workloads |
 //! | `steps` | executes the plan's steps |
 //! | `targets` | resolves the machine that a step targets |
@@ -20,6 +21,7 @@
 
 mod access;
 mod actions;
+pub mod answers;
 pub mod damage;
 pub mod data;
 mod dispatch;
@@ -43,6 +45,7 @@ use self::workload::WorkloadStates;
 use super::{
     core::{BACKGROUND_POLL_INTERVAL, CommandError, Core, Phase, Stop, Task, fail},
     parts::{
+        admin_attempts::AdminAttempts,
         assertions::Assertions,
         breakpoints::FunctionWatcher,
         calls::CallWatcher,
@@ -116,6 +119,7 @@ pub struct World<'a> {
     clients: Clients,
     /// The queue of plan steps that take time, such as `admin` and `check`, and the running admin commands.
     operator: Operator,
+    admin_attempts: AdminAttempts,
     invariant_queries: InvariantQueries,
     assertions: Assertions,
     /// Measures each node's recent network traffic, to find the busiest ones.
@@ -164,6 +168,7 @@ impl<'a> World<'a> {
             faults: Faults::default(),
             clients: Clients::default(),
             operator: Operator::default(),
+            admin_attempts: AdminAttempts::default(),
             invariant_queries: InvariantQueries::default(),
             assertions: Assertions::default(),
             traffic: Traffic::default(),

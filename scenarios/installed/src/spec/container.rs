@@ -29,18 +29,8 @@ harness::closed_list! {
 }
 
 /// The keys of `[node.NAME]` and `[client]` that are valid only if the table also sets `image`.
-const IMAGE_ONLY_KEYS: [&str; 10] = [
-    "entrypoint",
-    "literal-env",
-    "folder",
-    "groups",
-    "mounts",
-    "hostname",
-    "aliases",
-    "address",
-    "stop-signal",
-    "stdin-open",
-];
+const IMAGE_ONLY_KEYS: [&str; 9] =
+    ["entrypoint", "literal-env", "folder", "groups", "mounts", "hostname", "aliases", "address", "stdin-open"];
 
 /// A placeholder at the end of a hostname alias. Each machine replaces it with its own number within its `[node.NAME]`
 /// table.
@@ -89,8 +79,6 @@ pub struct Container {
     pub aliases: Vec<String>,
     /// A fixed IP address for the machine.
     pub address: Option<Ipv4Addr>,
-    /// The number of the signal that asks the programs to stop.
-    pub stop_signal: Option<i32>,
     /// Whether the program's standard input stays open and empty.
     pub is_stdin_open: bool,
 }
@@ -148,7 +136,6 @@ impl Container {
             hostname: table.optional("hostname")?,
             aliases: read_patterns(table.spot("aliases"))?,
             address: read_address(table)?,
-            stop_signal: table.spot("stop-signal").map(|spot| read_signal(&spot)).transpose()?,
             is_stdin_open: table.optional("stdin-open")?.unwrap_or(false),
         };
         container.validate_names(table)?;
@@ -201,7 +188,7 @@ fn read_address(table: &Fields<'_, '_>) -> Result<Option<Ipv4Addr>, PlanError> {
 }
 
 /// Parses the `stop-signal` key into a signal number.
-fn read_signal(spot: &Spot<'_, '_>) -> Result<i32, PlanError> {
+pub fn read_signal(spot: &Spot<'_, '_>) -> Result<i32, PlanError> {
     parse_signal(&read_scalar(spot)?).ok_or_else(|| spot.wrong_value("expected a signal such as SIGINT"))
 }
 

@@ -29,6 +29,9 @@ pub const KERNELS: KernelVersions = KernelVersions {
 /// The newest kernel version that release 0.5.0 could simulate. Plans up to this version keep that release's behaviour.
 const RELEASE_0_5_0_KERNEL: u32 = Fix::EpollWakes.version();
 
+/// The newest kernel version that release 0.6.0 could simulate.
+const RELEASE_0_6_0_KERNEL: u32 = 3;
+
 /// Returns the kernel version of a plan that a release up to 0.5.0 saved without a `kernel` key.
 fn infer_version_from_knobs(plan_knobs: &Knobs) -> u32 {
     let has_both_fixes = plan_knobs.get(knobs::NAME_SERVER) && plan_knobs.get(knobs::EPOLL_WAKES);
@@ -86,6 +89,22 @@ pub fn has_long_holds(plan_knobs: &Knobs) -> bool {
 /// Whether the plan's kernel version gives each source of variation its own seed, and each program its own streams.
 pub fn has_separate_streams(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) >= Fix::SeparateStreams.version()
+}
+
+/// Whether a check repeats its `dump` and `ready` commands only for the machines that have not answered correctly.
+pub fn has_partial_retries(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_6_0_KERNEL
+}
+
+/// Whether a Python fork server imports the codec for hostnames in advance.
+pub fn preloads_hostname_codec(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_6_0_KERNEL
+}
+
+/// Whether admin commands are under test themselves: a local one gets failed calls and every clean stop's signal, and
+/// the invariants must answer before an interrupted one runs again.
+pub fn tests_admin_commands(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_6_0_KERNEL
 }
 
 /// Whether a node's `once` command, which prepares its initial disk, runs with its clock at the system file's `date`.

@@ -35,7 +35,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("node", "hostname", "its name", "the hostname that programs in the image see"),
     ("node", "aliases", "", "additional hostnames for a machine with an image; a trailing `#` is replaced by its number"),
     ("node", "address", "", "the fixed IPv4 address of a machine with an image"),
-    ("node", "stop-signal", "that of the image", "the signal that asks its programs to stop"),
+    ("node", "stop-signal", "that of the image, or `SIGTERM`", "the signal that asks its programs and local admin commands to stop"),
     ("node", "stdin-open", "`false`", "`true`: the standard input of the image's program stays open and empty"),
     ("client", "write", "", "a command that stores `$VALUE` under `$KEY`"),
     ("client", "read", "", "a command that prints the value of `$KEY` on `$NODE`, or nothing if the key does not exist"),

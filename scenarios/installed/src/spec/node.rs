@@ -43,6 +43,8 @@ pub struct Node {
     /// If set, a clean stop works as in Docker. It signals only the main process, and kills all processes once the main
     /// one exits or this time has passed.
     pub stop_grace: Option<Nanos>,
+    /// The number of the signal that a clean stop sends. By default, it is that of the image, or SIGTERM.
+    pub stop_signal: Option<i32>,
     /// Patterns for the files that plans may corrupt.
     pub damage: Vec<String>,
     /// A command that prepares the machine's initial disk. It runs on its own, and its result is reused across runs.
@@ -146,6 +148,7 @@ impl Node {
             logs: read_patterns(table.spot("logs"))?,
             restart: table.optional("restart")?.unwrap_or(Restart::Never),
             stop_grace: table.optional("stop-grace")?,
+            stop_signal: table.spot("stop-signal").map(|spot| container::read_signal(&spot)).transpose()?,
             is_kept_up: table.optional("keep-up")?.unwrap_or(false),
             damage: read_patterns(table.spot("damage"))?,
             once: table.optional("once")?,

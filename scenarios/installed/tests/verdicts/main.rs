@@ -10,6 +10,7 @@ mod cache;
 mod calls;
 mod cases;
 mod chains;
+mod check_retries;
 mod comebacks;
 mod command_line;
 mod commands;
@@ -71,6 +72,7 @@ mod survival;
 mod sweeps;
 #[path = "../programs/tested.rs"]
 mod tested;
+mod tools;
 mod vdso;
 mod wording;
 mod workloads;

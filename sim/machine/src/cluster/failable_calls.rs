@@ -58,11 +58,17 @@ impl Cluster {
     /// Injects an error into the system call before which [`Cluster::go_on`] just stopped. `host` must be the machine
     /// that makes the call. Returns false if no thread is stopped before a call that [`Cluster::watch_calls`] awaits.
     pub fn fail_call(&mut self, host: HostId) -> bool {
-        let will_fail = self.memory.kernel().pace.failable_calls.fail_waiting_call();
+        let will_fail = self.fail_call_untracked();
         if will_fail {
             self.hosts[host as usize].failed_call_ns = Some(self.now_ns());
         }
         will_fail
+    }
+
+    /// Injects an error as [`Cluster::fail_call`] does, but leaves [`Cluster::failed_call_ns`] unchanged.
+    #[doc(hidden)]
+    pub fn fail_call_untracked(&mut self) -> bool {
+        self.memory.kernel().pace.failable_calls.fail_waiting_call()
     }
 
     /// Returns the last time that [`Cluster::fail_call`] made a system call fail on a machine.

@@ -42,6 +42,16 @@ impl Cluster {
         true
     }
 
+    /// Sends a signal to all processes of a program. Returns the number of processes.
+    #[doc(hidden)]
+    pub fn signal_program(&mut self, program: ProgramId, signal: i32) -> usize {
+        let processes = self.program_processes(program);
+        for &process in &processes {
+            self.signal_process(process, signal);
+        }
+        processes.len()
+    }
+
     /// Sends a real signal to the process in slot `process`, and tells the scheduler that it is pending.
     pub(super) fn signal_process(&mut self, process: u32, signal: i32) {
         let schedule = &mut self.memory.kernel().schedule;

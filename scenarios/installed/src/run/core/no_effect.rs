@@ -91,6 +91,8 @@ pub enum NoEffect {
     /// The data can be checked only while the clients are paused, but the run does not control these clients.
     #[error("the run cannot hold these clients")]
     ClientsNotPausable,
+    #[error("the invariant `{invariant}` has not answered since a fault hit the command")]
+    InvariantUnanswered { invariant: String },
     /// A fault was still active, or a server would stay down for too long.
     #[error("a fault lasted")]
     FaultActive,

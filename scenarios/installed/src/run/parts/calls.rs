@@ -1,4 +1,4 @@
-//! Makes single system calls of servers fail, and recognises the resulting errors in their logs.
+//! Makes single system calls of servers and local admin commands fail, and recognises the resulting errors in logs.
 //!
 //! A step waits for the `calls` event, which stops a server just before a call that can fail, and then injects an
 //! error. The server may report that error and give up, but it must not crash by accident while handling it.
@@ -91,7 +91,7 @@ const UNINTENDED_CRASH_PHRASES: [&str; 20] = [
 pub struct CallWatcher {
     /// For each step that waits for a system call, its position and the bit set of the kinds of calls that it awaits.
     waiting_steps: Vec<(usize, u16)>,
-    /// The call that a server is about to make, with the server's node. It is valid until the machines run again.
+    /// The call that a program is about to make, with its node. It is valid until the machines run again.
     pending: Option<(usize, CallAttempt)>,
 }
 
@@ -126,12 +126,13 @@ impl CallWatcher {
         self.pending = None;
     }
 
-    /// Records a `calls` event for each system call of a server that the cluster reported. Other commands on a node
+    /// Records a `calls` event for each system call of a server or a local admin command. Other commands on a node
     /// belong to the test and not to the system, so steps never see their calls.
     pub fn record_calls(&mut self, core: &mut Core<'_>, programs: &Programs) {
         for attempt in core.cluster.take_call_attempts() {
             self.pending = None;
-            if let (Owner::Server(node), _) = programs.owner_and_host(attempt.program) {
+            let (owner, node) = programs.owner_and_host(attempt.program);
+            if owner == Owner::Server(node) || programs.is_tested_command(attempt.program) {
                 let (call, subject) = kind_and_subject(&attempt);
                 core.record_fact(node, Fact::Calls { call, of: subject });
                 self.pending = Some((node, attempt));
@@ -139,12 +140,22 @@ impl CallWatcher {
         }
     }
 
-    /// Makes the system call that a server is about to make return an error. Fails if no call is pending, or if the
+    /// Makes the system call that a program is about to make return an error. Fails if no call is pending, or if the
     /// node's `keep-up` key protects it from faults.
-    pub fn fail_pending_call(&mut self, core: &mut Core<'_>) -> Result<(), NoEffect> {
+    pub fn fail_pending_call(&mut self, core: &mut Core<'_>, programs: &mut Programs) -> Result<(), NoEffect> {
         let (node, attempt) = self.pending.take().ok_or(NoEffect::NoPendingCall)?;
-        if core.system.nodes[node].is_kept_up || !core.cluster.fail_call(node as HostId) {
+        if core.system.nodes[node].is_kept_up {
             return Err(NoEffect::NoPendingCall);
+        }
+        // An error that a command gets must not excuse an exit or an alarm of the node's server.
+        let is_command = programs.is_tested_command(attempt.program);
+        let will_fail =
+            if is_command { core.cluster.fail_call_untracked() } else { core.cluster.fail_call(node as HostId) };
+        if !will_fail {
+            return Err(NoEffect::NoPendingCall);
+        }
+        if is_command {
+            programs.note_failed_call(attempt.program);
         }
         let (call, subject) = kind_and_subject(&attempt);
         core.record_fact(node, Fact::CallFailed { call, of: subject });

@@ -92,7 +92,7 @@ impl InstalledImage {
         let overrides_entrypoint = container.entrypoint.as_ref().is_some_and(|words| !words.is_empty());
         let default_command = if overrides_entrypoint { Vec::new() } else { config.cmd.clone().unwrap_or_default() };
 
-        let stop_signal = container.stop_signal.or_else(|| container::parse_signal(config.stop_signal.as_ref()?));
+        let stop_signal = config.stop_signal.as_deref().and_then(container::parse_signal);
         Self { root, env, entrypoint, default_command, stop_signal: stop_signal.unwrap_or(libc::SIGTERM) }
     }
 
@@ -143,7 +143,7 @@ impl Containers {
         used
     }
 
-    /// Returns the signal that asks a machine's server to stop: the one that its container specifies, or else SIGTERM.
+    /// Returns the signal that asks a machine's server to stop: the one that its image specifies, or else SIGTERM.
     pub fn stop_signal(&self, host: usize) -> i32 {
         self.current_image(host).map_or(libc::SIGTERM, |image| image.stop_signal)
     }

@@ -39,6 +39,8 @@ pub struct InvariantQueries {
     pending: BTreeMap<(usize, usize), PendingQuery>,
     /// The latest output of each `at-most-one` invariant, keyed by the invariant's index and the node.
     claims: BTreeMap<(usize, usize), Claim>,
+    /// The start time of the latest query if it succeeded, or else its error, keyed by invariant name and node.
+    results: BTreeMap<(String, usize), Result<u64, CommandError>>,
     /// Whether new commands are kept from starting.
     are_paused: bool,
 }
@@ -75,6 +77,21 @@ impl InvariantQueries {
         !self.pending.is_empty()
     }
 
+    /// Returns the command of the invariant at `index` that is running in the background for a node.
+    pub fn pending_program(&self, index: usize, node: usize) -> Option<ProgramId> {
+        self.pending.get(&(index, node)).map(|query| query.program)
+    }
+
+    /// Notes the result of a query: its start time if it succeeded, or else its error.
+    pub fn note_result(&mut self, name: &str, node: usize, result: Result<u64, CommandError>) {
+        self.results.insert((name.to_owned(), node), result);
+    }
+
+    /// Returns the start time of an invariant's latest query for a node if it succeeded, or else its error.
+    pub fn latest_result(&self, name: &str, node: usize) -> Option<&Result<u64, CommandError>> {
+        self.results.get(&(name.to_owned(), node))
+    }
+
     /// Keeps new invariant commands from starting, or allows them again. Running commands are not affected.
     pub fn set_paused(&mut self, are_paused: bool) {
         self.are_paused = are_paused;
@@ -85,23 +102,37 @@ impl InvariantQueries {
     /// only at rest, when no fault is active and no client is working.
     pub fn start_queries(
         &mut self,
-        InvariantContext { core, programs, servers, operator }: &mut InvariantContext<'_, '_>,
+        context: &mut InvariantContext<'_, '_>,
         index: usize,
         only_node: Option<usize>,
     ) -> Result<(), Stop> {
-        let invariant = &core.system.operator.invariants[index];
+        let invariant = &context.core.system.operator.invariants[index];
         if invariant.properties == [Property::EqualAtRest] || self.are_paused {
             return Ok(());
         }
-        for node in nodes_to_query(&core.machines, invariant) {
-            let is_selected = only_node.is_none_or(|only| only == node);
-            if !is_selected || !servers.is_running(node) || self.pending.contains_key(&(index, node)) {
-                continue;
+        for node in nodes_to_query(&context.core.machines, invariant) {
+            if only_node.is_none_or(|only| only == node) {
+                self.start_query(context, index, node)?;
             }
-            let started_ns = core.now_ns();
-            if let Ok(program) = operator.start_command(core, programs, servers, &invariant.command, node)? {
-                self.pending.insert((index, node), PendingQuery { program, started_ns });
-            }
+        }
+        Ok(())
+    }
+
+    /// Starts the command of the invariant at `index` for one node, unless its server is down or its previous query is
+    /// still running.
+    pub fn start_query(
+        &mut self,
+        InvariantContext { core, programs, servers, operator }: &mut InvariantContext<'_, '_>,
+        index: usize,
+        node: usize,
+    ) -> Result<(), Stop> {
+        if !servers.is_running(node) || self.pending.contains_key(&(index, node)) {
+            return Ok(());
+        }
+        let command = &core.system.operator.invariants[index].command;
+        let started_ns = core.now_ns();
+        if let Ok(program) = operator.start_command(core, programs, servers, command, node)? {
+            self.pending.insert((index, node), PendingQuery { program, started_ns });
         }
         Ok(())
     }
@@ -121,6 +152,7 @@ impl InvariantQueries {
 
             let invariant = &context.core.system.operator.invariants[index];
             let exit_code = context.programs.exit_code(program);
+            self.note_result(&invariant.name, node, result.as_ref().map(|_| started_ns).map_err(Clone::clone));
             let value = match result {
                 Err(error) if exit_code == Some(VIOLATION_EXIT_CODE) => {
                     return report_violation(context.core, invariant, node, &error);

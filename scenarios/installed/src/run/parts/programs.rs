@@ -82,6 +82,10 @@ struct StartedProgram {
     buffers: [String; 2],
     /// `None` until the program's first process exits.
     exit_status: Option<ExitStatus>,
+    /// Whether the program is a local admin command, which gets failed calls and the stop signal as a server does.
+    is_tested_command: bool,
+    /// Whether a step made a system call of this command fail.
+    has_failed_call: bool,
 }
 
 /// Whether `status` is one with which a shell reports that a command is not executable (126) or not found (127).
@@ -148,6 +152,8 @@ impl Programs {
             arguments: program.arguments.clone(),
             buffers: Default::default(),
             exit_status: None,
+            is_tested_command: false,
+            has_failed_call: false,
         };
 
         let is_server = owner == Owner::Server(host);
@@ -187,6 +193,36 @@ impl Programs {
     /// Returns whether a program is a server, a client or a command, or `None` if the run has no record of it.
     pub fn owner(&self, id: ProgramId) -> Option<Owner> {
         self.started.get(&id).map(|started| started.owner)
+    }
+
+    /// Marks a program as a local admin command, which gets failed calls and the stop signal as a server does.
+    pub fn mark_tested_command(&mut self, id: ProgramId) {
+        self.started.get_mut(&id).expect("the run has started it").is_tested_command = true;
+    }
+
+    /// Whether a program is a local admin command that faults apply to.
+    pub fn is_tested_command(&self, id: ProgramId) -> bool {
+        self.started[&id].is_tested_command
+    }
+
+    /// Returns the local admin commands that are running on a node, and that faults apply to.
+    pub fn tested_commands(&self, node: usize) -> impl Iterator<Item = ProgramId> {
+        self.started
+            .iter()
+            .filter(move |(_, started)| {
+                started.is_tested_command && started.host == node && started.exit_status.is_none()
+            })
+            .map(|(id, _)| *id)
+    }
+
+    /// Notes that a step made a system call of a local admin command fail.
+    pub fn note_failed_call(&mut self, id: ProgramId) {
+        self.started.get_mut(&id).expect("the run has started it").has_failed_call = true;
+    }
+
+    /// Whether a step made a system call of this local admin command fail.
+    pub fn has_failed_call(&self, id: ProgramId) -> bool {
+        self.started[&id].has_failed_call
     }
 
     /// Returns the index of a client program among the clients of its workload. Panics if the program is not a client.
@@ -251,7 +287,11 @@ impl Programs {
                 self.succeeded_commands.insert(started.arguments.clone());
                 Ok(Ok(stdout))
             }
-            Some(status) if is_command_not_found(status) && !self.succeeded_commands.contains(&started.arguments) => {
+            Some(status)
+                if is_command_not_found(status)
+                    && !started.has_failed_call
+                    && !self.succeeded_commands.contains(&started.arguments) =>
+            {
                 fail_command_not_found("a command", &tail().to_string())
             }
             Some(_) => Ok(Err(CommandError::Failed(tail()))),

@@ -110,12 +110,16 @@ struct Server {
     is_starting: bool,
     /// Set while the server has been asked to stop. It is how long the server then stays down.
     downtime_after_stop: Option<Nanos>,
+    /// Whether the latest clean stop also signalled a local admin command, which may need time to clean up.
+    has_signalled_commands: bool,
     /// Whether the program was a one-off job, such as a migration, that exited successfully and left the system.
     is_finished_job: bool,
     /// The ports on which the server listened when it was first seen with any. It must reopen them after each restart.
     ports: Vec<u16>,
     /// Whether polling saw the server listening while `ports` was empty. A program that listens is not a job.
     has_listened: bool,
+    /// Whether the latest exit that no step asked for had status 0.
+    has_exited_successfully: bool,
     /// Whether the server forks into the background, so that the successful exit of its first process is normal.
     is_daemon: bool,
     /// The exit status of the server's first process, while its other processes may still be running.
@@ -311,11 +315,17 @@ impl Servers {
 
         // With `stop-grace`, only the first process gets the signal, as in a container. Without that key, or if the
         // server is a daemon whose first process is gone, all processes on the node get it.
-        let signal = programs.containers().stop_signal(node);
+        let signal = core.system.nodes[node].stop_signal.unwrap_or_else(|| programs.containers().stop_signal(node));
         let grace = core.system.nodes[node].stop_grace;
         let signalled_first = grace.is_some()
             && self.by_node[node].program.is_some_and(|program| core.cluster.signal_first_process(program, signal));
-        if !signalled_first {
+        self.by_node[node].has_signalled_commands = programs.tested_commands(node).next().is_some();
+        if signalled_first {
+            // All processes of a command get the signal, as they do from Ctrl-C in a terminal.
+            for command in programs.tested_commands(node) {
+                core.cluster.signal_program(command, signal);
+            }
+        } else {
             core.cluster.signal(node as HostId, signal);
         }
         core.schedule(grace.unwrap_or(STOP_TIMEOUT), Task::StopTimeout(node, core.start_count(node)));
@@ -434,6 +444,11 @@ impl Servers {
     /// Whether the node's program was never seen listening on a port, so that it may be a job and not a server.
     fn may_be_job(&self, node: usize) -> bool {
         !self.has_ports(node) && !self.by_node[node].has_listened
+    }
+
+    /// Whether the node's program exited with status 0 and never listened, as a command-line tool does.
+    pub fn has_exited_like_tool(&self, node: usize) -> bool {
+        !self.is_running(node) && self.by_node[node].has_exited_successfully && self.may_be_job(node)
     }
 
     /// Whether any server from the same `[node.NAME]` table as this node, and with the same release, has been ready in

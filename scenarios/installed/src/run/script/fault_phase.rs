@@ -8,6 +8,7 @@ use harness::{event::Text, plan::Nanos};
 use super::{
     early_end::{has_only_planned_operations, skip_idle_time, steps_outlast_clients},
     procedures,
+    reruns::{self, Rerun},
     waiting_steps::{self, AdminCallbacks},
 };
 use crate::{
@@ -113,6 +114,12 @@ fn execute_admin_step(
         None => Ok(default_target(world)),
     };
     let resolved_node = resolved_node.and_then(|node| check_preconditions(world.core(), table, node).map(|()| node));
+    let resolved_node = match resolved_node {
+        Ok(node) => {
+            reruns::check_before_step(world, Rerun { admin: table_index, node, is_at_rest: false })?.map(|()| node)
+        }
+        Err(reason) => Err(reason),
+    };
     // The fault phase may have ended during the waits above.
     if world.phase() != Phase::Work {
         return Ok(());
@@ -156,7 +163,7 @@ fn start_background_command(
     }
 
     world.notify_workloads(Notification::Admin(table));
-    let program = world.start_operator_command(command, invocation.node)?;
+    let program = world.start_admin_command(invocation.admin, command, invocation.node)?;
     world.operator_mut().track_command(invocation, program, deadline_ns);
     Ok(())
 }
@@ -177,6 +184,11 @@ fn check_preconditions(core: &Core<'_>, table: &Admin, node: usize) -> Result<()
 /// whose node was lost, or for which too few members remain. Returns whether any command had failed.
 pub fn retry_failed_commands(world: &mut World<'_>, disks: &PreparedDisks) -> Result<bool, Stop> {
     let failed = world.operator_mut().take_failed();
+    // One command could also hide the damage of another, so all checks come first.
+    let is_at_rest = world.phase() == Phase::Healed;
+    for &AdminInvocation { admin, node, .. } in &failed {
+        reruns::check_before_retry(world, Rerun { admin, node, is_at_rest })?;
+    }
     for &invocation in &failed {
         let table = &world.system().operator.admins[invocation.admin];
         if check_preconditions(world.core(), table, invocation.node).is_ok() {

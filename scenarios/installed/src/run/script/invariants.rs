@@ -91,7 +91,8 @@ pub fn check_once(world: &mut World<'_>, invariant: &Invariant) -> Result<bool, 
     let Ok(outputs) = query_all_nodes(world, invariant)? else { return Ok(false) };
     let is_settled = agree_if_required(invariant, &outputs);
     let is_at_rest = false;
-    for output in outputs {
+    for output @ (node, queried_ns, _) in outputs {
+        world.note_invariant_answer(&invariant.name, node, queried_ns);
         world.record_invariant_output(invariant, output, is_at_rest);
     }
     Ok(is_settled)

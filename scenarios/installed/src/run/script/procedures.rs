@@ -18,6 +18,7 @@ use self::{
 };
 use super::{
     loss::{self, FailoverRead, LossTracker},
+    reruns::{self, Rerun},
     start::{check_ready, prepare_node},
 };
 use crate::{
@@ -346,12 +347,23 @@ fn run_command_once(
     command: &Command,
     node: usize,
 ) -> Result<Result<(), CommandError>, Stop> {
+    let admin = procedure.invocation.admin;
+    let is_single_command = world.system().operator.admins[admin].is_command;
+    if is_single_command {
+        reruns::check_before_retry(world, Rerun { admin, node, is_at_rest: false })?;
+    }
+
     // If this turns out to be the last attempt, `retry` needs to know whether it reached a server.
     if procedure.has_earlier_success && world.phase() == Phase::Healed {
         world.forget_contacts();
     }
 
-    let program = match world.start_operator_command(command, node)? {
+    let started = if is_single_command {
+        world.start_admin_command(admin, command, node)?
+    } else {
+        world.start_operator_command(command, node)?
+    };
+    let program = match started {
         Ok(program) => program,
         Err(error) => return Ok(Err(error)),
     };

@@ -21,7 +21,7 @@ use crate::{
             programs::Owner,
             servers::{NotReady, STARTUP_GRACE},
         },
-        world::{FIRST_CLIENT, World, targets::resolve_role},
+        world::{FIRST_CLIENT, World, answers::Answers, data::PendingComparisons, targets::resolve_role},
     },
     spec::container::StartCondition,
 };
@@ -312,6 +312,8 @@ fn require_initial_readiness(world: &mut World<'_>, node: usize, deadline_ns: u6
     // Programs print both "Permission denied" and "permission denied".
     let remedy = if world.programs().has_image(node) && reason.to_string().contains("ermission denied") {
         "; large folders of an image belong to root here, so make a volume of the one that it writes in"
+    } else if world.servers().has_exited_like_tool(node) {
+        "; `command` must keep running, so to test a tool that exits, start from `reenact init command`"
     } else {
         ""
     };
@@ -414,12 +416,18 @@ pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Result<(), NotR
     Ok(result.map(drop).map_err(|source| NotReady::CommandFailed { command: display_line(command), source }))
 }
 
-/// Checks once whether the servers of all current members are ready. Returns false at the first one that is not.
-pub fn are_all_ready(world: &mut World<'_>) -> Result<bool, Stop> {
+/// Checks once whether the servers of all current members are ready. Returns false at the first one that is not. It
+/// skips those that were ready in an earlier attempt of `comparisons`, unless a server has exited or started since.
+pub fn are_all_ready(world: &mut World<'_>, comparisons: &mut PendingComparisons) -> Result<bool, Stop> {
     for node in world.machines().members() {
+        if comparisons.ready.is_valid(world, node) {
+            continue;
+        }
+        let asked = Answers::epoch(world);
         if check_ready(world, node)?.is_err() {
             return Ok(false);
         }
+        comparisons.ready.add(node, asked);
     }
     Ok(true)
 }

@@ -109,7 +109,7 @@ fn recovers_in_time(world: &mut World<'_>) -> Result<bool, Stop> {
     while world.now_ns() < deadline_ns {
         world.run_for(delay)?;
         delay = CHECK_DELAY_MAX.min(Nanos(2 * delay.0));
-        if !are_all_ready(world)? || !comparisons.query(world)? {
+        if !are_all_ready(world, &mut comparisons)? || !comparisons.query(world)? {
             continue;
         }
         match comparisons.compare(world)? {

@@ -340,7 +340,7 @@ fn attempt_check(
     is_undisturbed: &dyn Fn(&World<'_>) -> bool,
 ) -> Result<CheckAttempt, Stop> {
     if !comparisons.is_empty() {
-        if !are_all_ready(world)? {
+        if !are_all_ready(world, comparisons)? {
             return Ok(CheckAttempt::NoData);
         }
         let starts_before = total_server_starts(world);

@@ -18,8 +18,9 @@ use super::{World, enter::EnterSession, workload::Notification};
 use crate::{
     facts::excuse::ExcuseReason,
     run::{
-        core::{BACKGROUND_POLL_INTERVAL, CommandError, Observer, Stop, Task},
+        core::{BACKGROUND_POLL_INTERVAL, CommandError, Observer, Phase, Stop, Task},
         parts::{
+            admin_attempts::Attempt,
             delays,
             disks::{self, PreparedDisks},
             pairs::Activity,
@@ -29,6 +30,7 @@ use crate::{
         },
     },
     spec::{
+        kernel,
         operator::{Command, DEFAULT_QUERY_INTERVAL},
         settings::Variables,
     },
@@ -212,6 +214,52 @@ impl World<'_> {
         node: usize,
     ) -> Result<Result<ProgramId, CommandError>, Stop> {
         self.operator.start_command(&mut self.core, &mut self.programs, &self.servers, command, node)
+    }
+
+    /// Starts the single command of the `[admin.NAME]` table at index `admin`, as [`World::start_operator_command`]
+    /// does, and tracks the faults that hit it.
+    pub fn start_admin_command(
+        &mut self,
+        admin: usize,
+        command: &Command,
+        node: usize,
+    ) -> Result<Result<ProgramId, CommandError>, Stop> {
+        let started = self.start_operator_command(command, node)?;
+        if let Ok(program) = started
+            && kernel::tests_admin_commands(&self.core.plan.knobs)
+        {
+            if command.is_local {
+                self.programs.mark_tested_command(program);
+            }
+            self.admin_attempts.forget_repeated(admin, node);
+            if self.core.phase() == Phase::Work {
+                self.admin_attempts.add(Attempt::new(
+                    &mut self.core,
+                    &self.programs,
+                    &self.servers,
+                    admin,
+                    node,
+                    program,
+                ));
+            }
+        }
+        Ok(started)
+    }
+
+    /// Returns the executions of admin commands whose work a fault may have damaged.
+    pub fn suspect_admin_attempts(&self) -> Vec<Attempt> {
+        self.admin_attempts.suspects(&self.servers)
+    }
+
+    /// Starts the command of the invariant at `index` for one node in the background, unless it is already running.
+    pub fn query_invariant(&mut self, index: usize, node: usize) -> Result<(), Stop> {
+        let (queries, mut context) = self.queries_with_context();
+        queries.start_query(&mut context, index, node)
+    }
+
+    /// Notes that an invariant's command, which the script started at `queried_ns`, succeeded for a node.
+    pub fn note_invariant_answer(&mut self, name: &str, node: usize, queried_ns: u64) {
+        self.invariant_queries.note_result(name, node, Ok(queried_ns));
     }
 
     /// Notes that an activity, such as an upgrade, begins in the current cluster condition, such as a partition. The

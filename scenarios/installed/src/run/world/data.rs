@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::World;
+use super::{World, answers::Answers};
 use crate::{
     check::ledger::Contents,
     facts::excuse::RetainedData,
@@ -99,23 +99,28 @@ pub enum Agreement {
 }
 
 /// The replica comparisons of all workloads. Each one is removed as soon as it finds the expected data.
-pub struct PendingComparisons(Vec<Box<dyn Comparison>>);
+pub struct PendingComparisons {
+    pending: Vec<Box<dyn Comparison>>,
+    /// The nodes that were ready in an earlier attempt.
+    pub ready: Answers,
+}
 
 impl PendingComparisons {
     /// Starts a comparison for each workload that has something to compare.
     pub fn begin(world: &World<'_>, purpose: ComparisonPurpose) -> Self {
-        Self(world.readable_data().filter_map(|data| data.comparison(world, purpose)).collect())
+        let pending = world.readable_data().filter_map(|data| data.comparison(world, purpose)).collect();
+        Self { pending, ready: Answers::default() }
     }
 
     /// Whether no comparison is left, because all found the expected data, or because there was nothing to compare.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.pending.is_empty()
     }
 
     /// Fetches the data for every pending comparison. Returns whether all nodes responded, and stops at the first one
     /// that does not.
     pub fn query(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
-        for comparison in &mut self.0 {
+        for comparison in &mut self.pending {
             if !comparison.query(world)? {
                 return Ok(false);
             }
@@ -126,11 +131,11 @@ impl PendingComparisons {
     /// Evaluates the fetched data, and removes the comparisons that found it correct. Returns the worst result.
     pub fn compare(&mut self, world: &mut World<'_>) -> Result<Agreement, Stop> {
         let mut worst = Agreement::Right;
-        for mut comparison in std::mem::take(&mut self.0) {
+        for mut comparison in std::mem::take(&mut self.pending) {
             let agreement = comparison.compare(world)?;
             worst = worst.max(agreement);
             if agreement != Agreement::Right {
-                self.0.push(comparison);
+                self.pending.push(comparison);
             }
         }
         Ok(worst)

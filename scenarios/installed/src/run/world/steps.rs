@@ -317,7 +317,7 @@ fn apply_action(
             if !runs_at_event(&world.core, position) {
                 return Ok(Err(NoEffect::NotWaitingForCall));
             }
-            return Ok(world.calls.fail_pending_call(&mut world.core));
+            return Ok(world.calls.fail_pending_call(&mut world.core, &mut world.programs));
         }
         Action::Damage { path, place, kind, .. } => return corrupt_file(world, node, path, *place, *kind),
         Action::Ask { .. } => {

@@ -224,3 +224,6 @@ pub const STILL_MISSING: &str = "it is still missing";
 pub const WAITED: &str = "Reenact waited 4";
 pub const WORKER_LOGS: &str = "worker logs `took ";
 pub const JOB_NOT_DONE: &str = "was accepted, but";
+
+// For `tools`.
+pub const TOOL_TEMPLATE: &str = "init command";

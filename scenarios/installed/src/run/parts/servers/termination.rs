@@ -122,7 +122,11 @@ impl Servers {
         server.first_process_status = Some(status);
         // With `stop-grace`, the other processes got no signal, so they are killed now, as in a container.
         if is_stopping && core.system.nodes[node].stop_grace.is_some() {
-            return self.handle_requested_stop(context, node, Exit::Stopped);
+            if !server.has_signalled_commands {
+                return self.handle_requested_stop(context, node, Exit::Stopped);
+            }
+            // Admin commands keep the rest of the grace period.
+            core.cluster.kill_program(program);
         }
         self.poll_background_processes(context)
     }
@@ -228,6 +232,7 @@ impl Servers {
         self.check_command_works(context.core, node, status, &short_reason)?;
 
         self.kill(context.core, node, Exit::Exited(Text::from(status.to_string())));
+        self.by_node[node].has_exited_successfully = status.success();
         let termination = describe_exit(context, node, status, reason.as_deref(), report.as_ref());
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
         let manner = if report.is_none() && reason.is_some() { ExitManner::Clean } else { ExitManner::Crash };

@@ -27,7 +27,7 @@ use crate::{
             commands::client_shell_program,
         },
         script::requests::{QueryError, request_batch},
-        world::{FIRST_CLIENT, WHOLE_SYSTEM, World},
+        world::{FIRST_CLIENT, WHOLE_SYSTEM, World, answers::Answers},
     },
     spec::{obligations::ObligationKind, settings::StoredData, terms::CoverageGap},
 };
@@ -98,9 +98,11 @@ impl FrozenText for ReadError {
 }
 
 /// Reads the keys of a set of nodes, in as many attempts as their replicas need to converge. If it reads the keys one
-/// by one, a later attempt only reads those that failed or looked wrong.
+/// by one, a later attempt only reads those that failed or looked wrong. With `dump`, it reads only such nodes.
 pub struct ReplicaReader {
     nodes: BTreeMap<usize, NodeProgress>,
+    /// The nodes whose latest read succeeded.
+    answers: Answers,
 }
 
 /// The progress of reading one node's keys.
@@ -122,7 +124,17 @@ pub fn read_until_converged(
     let mut reader = ReplicaReader::new(method, world.machines().data_nodes());
     // Each attempt produces a result for the caller, and wraps it in `Err` to ask for another attempt.
     let (Ok(result) | Err(result)) = world.retry(|world, is_late| {
-        if let Err(error) = reader.read(world, method, ReadFrom::Client { restarts_on_failure: is_late })? {
+        let from = ReadFrom::Client { restarts_on_failure: is_late };
+        let (skipped, awaited) = reader.split_for_retry(world, method);
+        let mut result = reader.read_nodes(world, method, from, &awaited)?;
+        // No later check would notice that a skipped node has changed, so a pass or a timeout needs its current data.
+        if result.is_ok()
+            && !skipped.is_empty()
+            && (is_late || awaited.iter().all(|node| reader.matches_ledger(world, *node)))
+        {
+            result = reader.read_nodes(world, method, from, &skipped)?;
+        }
+        if let Err(error) = result {
             return Ok(Err(Err(error)));
         }
         Ok(match reader.compare(world, method) {
@@ -144,23 +156,57 @@ impl ReplicaReader {
             ReadMethod::EachKey(keys) => keys.clone(),
         };
         let unread = |node| (node, NodeProgress { contents: Contents::new(), keys_to_read: keys.clone() });
-        Self { nodes: nodes.into_iter().map(unread).collect() }
+        Self { nodes: nodes.into_iter().map(unread).collect(), answers: Answers::default() }
     }
 
     /// Makes one attempt to read each node's keys, and stops at the first node that does not respond. The inner error
-    /// names that node.
+    /// names that node. A retry keeps the dumps that were correct.
     pub fn read(
         &mut self,
         world: &mut World<'_>,
         method: &ReadMethod,
         from: ReadFrom,
     ) -> Result<Result<(), QueryError<ReadError>>, Stop> {
-        for (&node, progress) in &mut self.nodes {
+        let (_, awaited) = self.split_for_retry(world, method);
+        self.read_nodes(world, method, from, &awaited)
+    }
+
+    /// Reads the keys of `nodes`, and stops at the first one that does not respond.
+    fn read_nodes(
+        &mut self,
+        world: &mut World<'_>,
+        method: &ReadMethod,
+        from: ReadFrom,
+        nodes: &[usize],
+    ) -> Result<Result<(), QueryError<ReadError>>, Stop> {
+        for (&node, progress) in self.nodes.iter_mut().filter(|(node, _)| nodes.contains(node)) {
+            let asked = Answers::epoch(world);
             if let Err(error) = read_node(world, node, method, progress, from)? {
+                self.answers.remove(node);
                 return Ok(Err(QueryError { node, error }));
             }
+            self.answers.add(node, asked);
         }
         Ok(Ok(()))
+    }
+
+    /// Returns the nodes that the next attempt can skip because their dumps were correct, and those that it must read.
+    ///
+    /// It skips no shard, because keys can move between shards. If all dumps were correct but differ, any of them may
+    /// be the outdated one, so it skips none either.
+    fn split_for_retry(&self, world: &World<'_>, method: &ReadMethod) -> (Vec<usize>, Vec<usize>) {
+        let is_sharded = self.nodes.keys().any(|node| world.system().nodes[*node].stores == StoredData::Part);
+        let may_skip = matches!(method, ReadMethod::Dump) && !is_sharded;
+        let is_correct =
+            |node: &usize| may_skip && self.answers.is_valid(world, *node) && self.matches_ledger(world, *node);
+        let (correct, others): (Vec<_>, Vec<_>) = self.nodes.keys().copied().partition(is_correct);
+        if others.is_empty() { (Vec::new(), correct) } else { (correct, others) }
+    }
+
+    /// Whether the clients' writes allow the contents that were last read from a full replica.
+    fn matches_ledger(&self, world: &World<'_>, node: usize) -> bool {
+        let results = world.recorder().with_state(|ledger| ledger.check_contents(&self.nodes[&node].contents, ""));
+        results.iter().all(|(key, result)| result.is_ok() || has_paused_write(world, key))
     }
 
     /// Compares the replicas that were read with each other and with the clients' writes. Returns their contents, and
@@ -169,18 +215,13 @@ impl ReplicaReader {
         let config = &world.system().client;
         let are_reads_linearizable = config.is_linearizable && matches!(method, ReadMethod::EachKey(_));
         let may_lag = !config.are_reads_fresh && !are_reads_linearizable;
-        // A paused client may be in the middle of a write.
-        let has_paused_write = |key: &str| {
-            world.operator().keeps_clients_paused()
-                && world.recorder().with_state(|ledger| ledger.has_pending_write(key))
-        };
 
         let replicas = self.replicas(world);
         let mut unsettled_keys = BTreeSet::new();
         for (index, (node, contents)) in replicas.iter().enumerate() {
             let (_, reference) = &replicas[0];
             for key in contents.keys().chain(reference.keys()) {
-                if contents.get(key) != reference.get(key) && !has_paused_write(key) {
+                if contents.get(key) != reference.get(key) && !has_paused_write(world, key) {
                     unsettled_keys.insert(key.clone());
                 }
             }
@@ -188,7 +229,7 @@ impl ReplicaReader {
             let node_name = world.machine_name(*node);
             for (key, result) in world.recorder().with_state(|ledger| ledger.check_contents(contents, &node_name)) {
                 let Err(violation) = result else { continue };
-                if has_paused_write(&key) {
+                if has_paused_write(world, &key) {
                     continue;
                 }
                 // Lag cannot explain a value that no client wrote.
@@ -260,6 +301,11 @@ impl ReplicaReader {
             if counts_replicas { core.system.client.replicas_min.saturating_sub(removed_nodes) } else { 0 };
         Some(Fact::Parts { parts: shards, whole: entries_of_nodes(StoredData::All), copies: required_replicas })
     }
+}
+
+/// Whether a client was paused in the middle of a write to `key`.
+fn has_paused_write(world: &World<'_>, key: &str) -> bool {
+    world.operator().keeps_clients_paused() && world.recorder().with_state(|ledger| ledger.has_pending_write(key))
 }
 
 /// If any of several replicas contradicts the clients' writes, records the keys in which the replicas differ. The
