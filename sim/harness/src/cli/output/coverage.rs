@@ -28,7 +28,7 @@ pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole_
     let mut text = String::new();
     let mut row = |name: &str, value: String| text.push_str(&format!("{name:<22} {value}\n"));
     row("seeds", format!("{}: {}", totals.runs, class_counts(totals)));
-    row("repeated", format!("every failure, and {} runs that passed", totals.spot_checks));
+    row("repeated", format!("the saved failures, and {} runs that passed", totals.spot_checks));
     row("trace steps", totals.steps.to_string());
     row("client operations", totals.operations.to_string());
     row("simulated time", format!("{}s", totals.simulated_ns / 1_000_000_000));
