@@ -14,7 +14,7 @@ use super::{
     short_rounds::{self, Batch},
     situation::Situation,
 };
-use crate::spec::{Installed, settings::SearchPart, steps::StepKind};
+use crate::spec::{Installed, knobs, settings::SearchPart, steps::StepKind};
 
 /// A strategy for generating the steps of a plan. Consecutive seeds take turns among these families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,6 +213,13 @@ impl Family {
 /// Adds the steps of a plan with long rounds, each of which combines a cluster condition, an activity and a fault. All
 /// plans of a scenario share one seed for the order of these combinations, so that together they cover them all.
 fn add_long_round_steps(builder: &mut PlanBuilder<'_>, plan: &mut Plan<Installed>, turn: &Turn<'_>) {
+    /// The number of operations that each client runs while a long round only waits. The clients then pause.
+    const OPERATIONS_PER_CLIENT: u64 = 12;
+
+    if turn.pace == Pace::Waiting {
+        let client_count = builder.system.client.count.max(1) * plan.knobs.get(knobs::CROWD);
+        plan.knobs.set(knobs::LOAD, OPERATIONS_PER_CLIENT * client_count);
+    }
     builder.add_long_rounds(turn, Seed::new(0).split(&*plan.scenario));
 }
 

@@ -11,7 +11,7 @@ const FILL_WRITES_MAX: u64 = 1500;
 /// Sets the knobs for a hot load, in which all clients start their bursts at the same time, mostly on the same key.
 pub fn generate_hot_load_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) {
     // `pace` multiplies the rate of the bursts, and `crowd` the number of client processes.
-    let (pace, crowd) = *stream.pick(&[(1, 1), (1, 2), (2, 1), (2, 2), (3, 3)]).expect("the list is not empty");
+    let (pace, crowd) = *stream.pick(&[(1, 1), (1, 2), (2, 1), (2, 2), (1, 3)]).expect("the list is not empty");
     plan.knobs.set(knobs::PACE, pace);
     plan.knobs.set(knobs::CROWD, crowd);
     plan.knobs.set(knobs::HOT_KEYS, *stream.pick(&[2, 4, 8, 40]).expect("the list is not empty"));

@@ -40,7 +40,7 @@ fn no_family_has_expensive_plans() {
     for (seed, text, events_max) in [
         (1, "\"time\"", 40_000),
         (2, "busiest", 60_000),
-        (3, "\"load\"", 75_000),
+        (3, "file-renamed", 75_000),
         (4, "await", 55_000),
         (11, "sweep", 40_000),
         (13, "\"hold\"", 75_000),

@@ -13,6 +13,7 @@ use crate::{
         NANOS_PER_MILLI,
         builder::CRASHES,
         log_uniform,
+        points::FaultPoint,
         round_options::{Activity, FaultScope, FaultTiming, Onset},
         situation::Situation,
     },
@@ -156,7 +157,7 @@ impl LongRounds<'_, '_> {
 
         let is_at_function = onset == Onset::HeldInFunction;
         let timing = if is_at_function { FaultTiming::Function } else { FaultTiming::FileOperation };
-        let on = self.pick_event(timing, situation).expect("only a time has no event");
+        let on = self.pick_event(timing, situation, Some(&round.main_node)).expect("only a time has no event");
         let wait_step = self.chain.branch(When::On(on.by(&Node::new(&round.main_node)).after(start)), Action::Await {});
         if onset == Onset::HeldInReturn {
             self.add_return(round, start);
@@ -210,7 +211,7 @@ impl LongRounds<'_, '_> {
     /// typical of `activity`.
     fn add_wait_step(&mut self, timing: FaultTiming, activity: Activity, start: u64) -> u64 {
         let situation = self.pick_recorded_situation(activity);
-        match self.pick_event(timing, situation) {
+        match self.pick_event(timing, situation, None) {
             Some(on) => self.chain.branch(When::On(on.after(start)), Action::Await {}),
             None => {
                 let wait = self.time_between(self.unit_divided_by(2500), self.unit);
@@ -223,12 +224,12 @@ impl LongRounds<'_, '_> {
     /// [`FaultTiming::Time`].
     ///
     /// If possible, the event is one that a recording run saw while the system was in `situation`, such as starting up.
-    /// Otherwise it is generic, such as any write.
-    fn pick_event(&mut self, timing: FaultTiming, situation: Option<Situation>) -> Option<On> {
+    /// Otherwise it is generic, such as any write. A file operation is one that `node` can perform, if that is given.
+    fn pick_event(&mut self, timing: FaultTiming, situation: Option<Situation>, node: Option<&String>) -> Option<On> {
         let timeout = Nanos::millis(self.unit.0 / NANOS_PER_MILLI + 1);
         let recorded = match (timing, situation) {
             (FaultTiming::FileOperation | FaultTiming::LogLine | FaultTiming::FailableCall, Some(situation)) => {
-                self.pick_recorded_event(timing, situation, timeout)
+                self.pick_recorded_event(timing, situation, node, timeout)
             }
             (FaultTiming::Function, Some(situation)) => self.pick_recorded_function(situation, timeout),
             _ => None,
@@ -298,6 +299,7 @@ impl LongRounds<'_, '_> {
         &mut self,
         timing: FaultTiming,
         situation: Situation,
+        node: Option<&String>,
         timeout: Nanos,
     ) -> Option<AwaitableEvent> {
         let record = self.chain.builder.recordings.record(situation)?;
@@ -316,7 +318,13 @@ impl LongRounds<'_, '_> {
             }
             _ => {
                 // Rare crash points come first, so favour them by picking among the first 2, or 4, or 8, and so on.
-                let points: Vec<_> = record.crash_points.iter().filter(|point| point.after_rename.is_none()).collect();
+                let mut points: Vec<_> =
+                    record.crash_points.iter().filter(|point| point.after_rename.is_none()).collect();
+                // A machine that the recording lacks under this name may still have the same points.
+                let is_on_node = |point: &&FaultPoint| node.is_none_or(|node| point.peers.contains(node));
+                if points.iter().any(is_on_node) {
+                    points.retain(is_on_node);
+                }
                 let doublings = stream.below(u64::from(points.len().checked_ilog2()?) + 1);
                 let prefix_length = points.len().min(2 << doublings);
                 let point = *stream.pick(&points[..prefix_length])?;
