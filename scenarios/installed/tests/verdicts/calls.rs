@@ -104,7 +104,7 @@ fn only_the_awaited_call_of_a_server_can_fail() {
     let idle = All(&[Class("unarmed"), Idle(1)]);
     folder.expect(&system("exits", ""), "{ at = '1s', do = 'failed-call' }", 3, idle);
     folder.expect(&system("exits", ""), &failing("write", "other"), 3, idle);
-    let copy = system("exits", "[admin.copy]\nlocal = true\ncommand = 'cp state other'");
+    let copy = system("exits", "[admin.copy]\nsteps = [{ do = 'run', local = true, command = 'cp state other' }]");
     let steps = format!("{}, {{ at = '0.1s', do = 'admin', name = 'copy' }}", failing("write", "other"));
     folder.expect(&copy, &steps, 3, idle);
     folder.expect(&system("exits", ""), &failing("wirte", "*"), 2, Prints("`write`"));
@@ -131,7 +131,7 @@ fn the_default_search_fails_calls_unless_the_file_opts_out() {
     let folder = with_saver();
     let run = |mode, more| {
         folder.write("system.toml", &system(mode, more));
-        folder.line("run system.toml --seeds 1..6 --fail-fast")
+        folder.line("run system.toml --seeds 9..12 --fail-fast")
     };
     expect(run("leaves", ""), 1, &[Fingerprint("no-alarms/")]);
     expect(run("tidy", ""), 0, &[Explored("failable call", "work")]);

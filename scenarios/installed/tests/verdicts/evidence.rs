@@ -190,18 +190,18 @@ fn a_recording_goes_on_after_a_failure_and_reports_it() {
         )
         .replace("'/here/keeper serve", "'echo $$ > pid; exec /here/keeper serve")
     };
-    let command = "run system.toml compact --seeds 1..8 --jobs 1";
     let cut = Unmet(&["situation", "admin backup"], &["recording-cut"]);
     let folder = Folder::new(&system("known = ['SIGABRT']"));
-    expect(folder.line(command), 0, &[cut, Explored("crash point", "admin compact")]);
-    // The second command takes the recordings from the cache.
-    expect(folder.line(command), 0, &[cut]);
+    let is_harmless = |seed: &u64| {
+        let plan = folder.line(&format!("plan system.toml compact --seed {seed}")).text;
+        plan.contains("a.tmp\"") && !plan.contains("name = \"backup\"")
+    };
+    let seed = (2..200).find(is_harmless).expect("some aimed plan makes no backup");
+    // These commands take the recordings from the cache.
+    expect(folder.line(&format!("run system.toml compact --seed {seed}")), 0, &[cut]);
+    assert!(folder.line("run system.toml compact --seed 2").has(Explored("crash point", "admin compact")));
     expect(folder.line("plan system.toml --failed-recording"), 2, &[Says(wording::NO_FAILED_RECORDING)]);
     let folder = Folder::new(&system(""));
-    let is_harmless = |seed: &u64| {
-        !folder.line(&format!("plan system.toml compact --seed {seed}")).text.contains("name = \"backup\"")
-    };
-    let seed = (1..20).find(is_harmless).expect("some plan makes no backup");
     expect(
         folder.line(&format!("run system.toml compact --seed {seed}")),
         3,

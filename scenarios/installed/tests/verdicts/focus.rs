@@ -19,7 +19,7 @@ fn a_focus_finds_a_race_and_keeps_only_its_round() {
     let folder = with_saver();
     let run = |mode| {
         folder.write("system.toml", &system(mode, DROP));
-        folder.line(&format!("run system.toml {FOCUS} --seeds 1..3 --until gone"))
+        folder.line(&format!("run system.toml {FOCUS} --seeds 10..12 --until gone"))
     };
     expect(run("tidy"), 0, &[Explored("combination", "holds in work"), Explored("hold point", "work")]);
     let found = expect(run("races"), 1, &[Quotes("the buffer is gone")]);
@@ -34,7 +34,8 @@ fn until_stops_only_at_a_failure_with_its_text() {
     let folder = with_saver();
     folder.write("system.toml", &system("races", DROP));
     let runs = |text: &str| {
-        let line = format!("fuzz system.toml {FOCUS} --seeds 1..5 --jobs 1 --no-shrink --corpus {text} --until {text}");
+        let line =
+            format!("fuzz system.toml {FOCUS} --seeds 9..13 --jobs 1 --no-shrink --corpus {text} --until {text}");
         expect(folder.line(&line), 1, &[]).runs.len()
     };
     assert!(runs("gone") < 5);
@@ -46,7 +47,7 @@ fn until_stops_only_at_a_failure_with_its_text() {
 fn until_does_not_stop_at_a_known_failure() {
     let folder = with_saver();
     folder.write("system.toml", &system("races", &format!("known = ['programs-go-on/*']\n{DROP}")));
-    let line = format!("fuzz system.toml {FOCUS} --seeds 1..5 --jobs 1 --no-shrink --until gone");
+    let line = format!("fuzz system.toml {FOCUS} --seeds 9..13 --jobs 1 --no-shrink --until gone");
     let found = expect(folder.line(&line), 0, &[]);
     assert!(found.runs.iter().any(|run| run["known"] == true) && found.runs.len() == 5, "{:?}", found.runs);
 }

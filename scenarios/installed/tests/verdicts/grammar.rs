@@ -61,7 +61,8 @@ fn a_system_with_many_tables_gets_more_plans_with_short_rounds() {
     let crash_plans = |tables: usize| {
         let tables: String = (0..tables).map(|number| format!("[admin.t{number}]\ncommand = 'true'\n")).collect();
         let folder = Folder::new(&format!("{SERVER}{tables}[run]\ntime = '2s'\nfaults = ['kill']\n"));
-        plans(&folder, 1..=6).iter().filter(|plan| plan.contains("\"load\" = ")).count()
+        // Long rounds allow more operations.
+        plans(&folder, 1..=6).iter().filter(|plan| plan.contains("\"load\" = 3 ")).count()
     };
     assert_eq!([7, 8].map(crash_plans), [2, 4]);
 }
