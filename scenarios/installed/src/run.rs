@@ -295,7 +295,7 @@ impl Job {
             Err(why) => return core::fail("machine", format!("the recording run of the test has no result: {why}")),
         }
         world.allow_watchdogs(&self.watchdogs);
-        world.computations().final_poll = self.final_poll;
+        world.computations().stop_at(self.final_poll);
         if self.as_ordinary_user {
             world.record_gap(CoverageGap::Root);
         }

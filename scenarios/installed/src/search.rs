@@ -118,7 +118,7 @@ const PLACEHOLDER_SYSTEM: &str = "node.server.command = 'sleep infinity'";
 const DISABLED_FOR_COMPARE: [SearchPart; 3] = [SearchPart::HotLoads, SearchPart::Checks, SearchPart::FailedCalls];
 
 /// The plan steps that wait for the system may outlast the system file's `time` by this many times that `time`.
-const OVERTIME_FACTOR: u64 = 3;
+const OVERTIME_FACTOR: u64 = 5;
 
 /// The upper limit for the `overtime` knob, which is how long a plan's steps may outlast the system file's `time`.
 const OVERTIME_MAX: Nanos = Nanos::secs(3600);

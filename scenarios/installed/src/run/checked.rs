@@ -145,7 +145,7 @@ fn create_file(path: &Path) -> Result<File, Stop> {
 fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
     let played = match script::run_all_phases(world, inputs) {
         Ok(()) => script::endless_loops::await_suspect(world),
-        Err(Stop::ObserverDone) if world.computations().final_poll.is_some() => {
+        Err(Stop::ObserverDone) if world.computations().has_stopped() => {
             world.abandon_plan().and_then(|()| script::endless_loops::await_suspect(world)).and(Err(Stop::ObserverDone))
         }
         Err(stop) => Err(stop),
@@ -250,7 +250,7 @@ fn build_response(
         possible_mistake: end.possible_mistake,
         sweep_suspect: end.sweep_suspect,
         exit_during_hold: world.servers().exit_during_hold().cloned(),
-        polls_before_kills: std::mem::take(&mut world.computations().polls_before_kills),
+        polls_before_kills: world.computations().polls_before_kills(),
         has_endless_loop: world.cluster().endless_loop().is_some(),
         state_after_operation: workloads::operations::take_control_result(world),
     };

@@ -220,8 +220,8 @@ pub fn by_situation(
     records
 }
 
-/// Whether `span` is the first call of an admin command whose next call on the same machine does at most half as much to
-/// files. The file operations of normal client work do not count.
+/// Whether `span` is the first call of an admin command whose next call on the same machine does at most half as much
+/// to files. The file operations of normal client work do not count.
 fn works_only_once(recording: &Recording, spans: &[Span], span: &Span, system: &SystemFile) -> bool {
     let changes = |span: &Span| -> Option<Vec<usize>> {
         let on_nodes =

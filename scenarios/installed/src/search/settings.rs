@@ -8,7 +8,7 @@ use harness::{
 };
 
 use super::{
-    NANOS_PER_MILLI, OVERTIME_MAX,
+    NANOS_PER_MILLI, OVERTIME_FACTOR, OVERTIME_MAX,
     families::{Family, Turn},
     loads, log_uniform_time,
     short_rounds::Theme,
@@ -17,9 +17,6 @@ use crate::spec::{Installed, SystemFile, knobs, settings::SearchPart};
 
 /// A plan that shortens the system file's `time` keeps a fault phase of at least this length.
 const SHORTENED_TIME_MIN: Nanos = Nanos::secs(8);
-
-/// A plan that compares states may outlast `time` by this many times the sum of `time` and `recovery`.
-const SURVIVAL_OVERTIME_FACTOR: u64 = 5;
 
 /// Sets the knobs that random plans of all families use: the run length, the sync duration, and how the clients behave.
 pub fn generate_general_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, turn: &Turn<'_>) {
@@ -147,7 +144,7 @@ pub fn generate_survival_knobs(plan: &mut Plan<Installed>, system: &SystemFile, 
     }
 
     let limits = &plan.setup.limits;
-    let overtime = Nanos(limits.time.0.saturating_add(limits.recovery.0).saturating_mul(SURVIVAL_OVERTIME_FACTOR));
+    let overtime = Nanos(limits.time.0.saturating_add(limits.recovery.0).saturating_mul(OVERTIME_FACTOR));
     plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
     plan.knobs.set(knobs::BURST, 2);
     if system.searches_with(SearchPart::EarlyEnds) {

@@ -11,12 +11,14 @@
 //! |---|---|
 //! | `first_pass` | gives each crash point one fault, before the lists of crashes get any plan |
 //! | `aims` | builds the lists of aims, and decides how often each aim is tried |
-//! | `steps` | the steps around a round's fault, and the steps for crashes and failed calls |
+//! | `steps` | the steps around a round's fault, and the steps for crashes |
+//! | `failed_calls` | the steps that make a call fail |
 //! | `holds` | the steps that suspend a thread, and those that run in the meantime |
 //! | `coverage` | the evidence rows from which the summary computes how many points were hit |
 
 mod aims;
 mod coverage;
+mod failed_calls;
 mod first_pass;
 mod holds;
 mod steps;

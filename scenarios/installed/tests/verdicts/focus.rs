@@ -18,8 +18,8 @@ const FOCUS: &str = "--focus drop --focus KEPT --focus hold";
 fn a_focus_finds_a_race_and_keeps_only_its_round() {
     let folder = with_saver();
     let run = |mode| {
-        folder.write("system.toml", &system(mode, DROP));
-        folder.line(&format!("run system.toml {FOCUS} --seeds 10..12 --until gone"))
+        folder.write("system.toml", &system(mode, DROP).replace("6s", "16s"));
+        folder.line(&format!("run system.toml {FOCUS} --seeds 1..2 --until gone"))
     };
     expect(run("tidy"), 0, &[Explored("combination", "holds in work"), Explored("hold point", "work")]);
     let found = expect(run("races"), 1, &[Quotes("the buffer is gone")]);

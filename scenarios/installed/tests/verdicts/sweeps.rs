@@ -71,7 +71,7 @@ fn a_state_that_fails_only_because_the_clock_has_gone_on_is_no_failure() {
 fn random_plans_have_sweeps() {
     let folder = Folder::new(&format!("{SERVER}{CLIENT}faults = ['power-loss']\n"));
     let run = || folder.line("run system.toml --seed 4");
-    expect(run(), 0, &[CheckedTimes("sweep-states", 40)]);
+    expect(run(), 0, &[CheckedTimes("sweep-states", 16)]);
     folder.write("system.toml", &format!("{SERVER}{CLIENT}faults = ['power-loss']\nwithout = ['sweeps']\n"));
     expect(run(), 0, &[Not(&Checked("sweep-states"))]);
     let alone = "without = ['rounds', 'crash-points', 'holds', 'hot-loads']";

@@ -23,12 +23,27 @@ pub struct Computations {
     /// Maps the ID of each thread in a long computation to the poll that first saw it there.
     suspects: BTreeMap<u32, u64>,
     /// For each long computation that was cut short, the poll that first saw it.
-    pub polls_before_kills: Vec<u64>,
+    polls_before_kills: Vec<u64>,
     /// In a control run, the poll at which the plan is abandoned.
-    pub final_poll: Option<u64>,
+    final_poll: Option<u64>,
 }
 
 impl Computations {
+    /// Makes this a control run that stops at the poll with this number. `None` leaves it an ordinary run.
+    pub fn stop_at(&mut self, final_poll: Option<u64>) {
+        self.final_poll = final_poll;
+    }
+
+    /// Whether this is a control run that has reached its final poll.
+    pub fn has_stopped(&self) -> bool {
+        self.final_poll == Some(self.polls)
+    }
+
+    /// Returns a poll during each long computation that was later cut short.
+    pub fn polls_before_kills(&self) -> Vec<u64> {
+        self.polls_before_kills.clone()
+    }
+
     /// Looks for computations that were cut short since the last poll. Stops a control run at its final poll.
     /// `was_stopping` says whether a server was shutting down in that time.
     pub fn poll(&mut self, core: &mut Core<'_>, was_stopping: bool) -> Result<(), Stop> {
@@ -50,6 +65,6 @@ impl Computations {
         if may_be_cut_short {
             self.polls_before_kills.extend(ended.into_values().max());
         }
-        if self.final_poll == Some(self.polls) { Err(Stop::ObserverDone) } else { Ok(()) }
+        if self.has_stopped() { Err(Stop::ObserverDone) } else { Ok(()) }
     }
 }

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use harness::{
     explored::AimSteps,
-    plan::{Nanos, On, When},
+    plan::{Nanos, When},
 };
 
 use super::{
@@ -26,7 +26,6 @@ use crate::{
         situation::Situation,
     },
     spec::{
-        calls::CALLS_FACT,
         operator::SAME,
         settings::SearchPart,
         steps::{Action, StepKind, Target},
@@ -35,12 +34,6 @@ use crate::{
 
 /// The maximum number of random admin commands that a short round runs before or after its fault.
 const EXTRA_COMMANDS_MAX: u64 = 4;
-
-/// If a round makes a system call fail after a thread reaches a function, it picks one of the next this many calls.
-const CALLS_AFTER_FUNCTION_MAX: u64 = 6;
-
-/// How long a round that makes a system call fail after a function waits for that call.
-const CALL_AFTER_FUNCTION_TIMEOUT: Nanos = Nanos::millis(50);
 
 /// How long the additional fault lasts that some short rounds inject before their main fault, such as a partition.
 const BACKGROUND_FAULT_TIME: RangeInclusive<Nanos> = Nanos::millis(300)..=Nanos::secs(3);
@@ -67,7 +60,7 @@ pub struct ShortRounds<'b, 'a, 'f> {
     /// cannot run again.
     used_one_offs: Vec<Situation>,
     /// The machines that the latest round's fault affects. The crashes that follow that fault target them too.
-    affected_nodes: Vec<String>,
+    pub(super) affected_nodes: Vec<String>,
 }
 
 impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
@@ -477,50 +470,6 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         }
         let crash_step = self.chain.crash(crash.kind, &self.affected_nodes);
         aim_steps(start, crash_step)
-    }
-
-    /// Adds steps that start the activity `situation`, make the system call `point` fail, and repeat the operation.
-    /// Returns the steps that must take effect for the coverage summary to count a hit.
-    fn fail_call(&mut self, situation: Situation, point: &FaultPoint, occurrence: Occurrence) -> AimSteps {
-        let node = self.pick_node_for_point(situation, point);
-        self.affected_nodes = vec![node.clone().unwrap_or_else(|| point.main_node.clone())];
-        let start = self.chain.start_situation(situation, &point.main_node, &self.affected_nodes);
-
-        let nth = self.pick_occurrence(situation, point, occurrence);
-        let when = self.chain.when_point_occurs(point, start, node.as_deref(), nth);
-        let failure_step = self.chain.branch(when, Action::FailedCall {});
-        self.repeat_after_failed_call(situation, &point.main_node);
-        aim_steps(start, failure_step)
-    }
-
-    /// Adds steps that start the activity `situation`, make one of the first system calls after `function` fail, and
-    /// repeat the operation. Returns the steps that must take effect for the coverage summary to count a hit.
-    fn fail_call_after_function(
-        &mut self,
-        situation: Situation,
-        function: &RecordedFunction,
-        main_node: &str,
-    ) -> AimSteps {
-        let start = self.chain.start_situation(situation, main_node, &self.affected_nodes);
-        let when = self.when_function_runs(situation, function, start, None);
-        let function_step = self.chain.branch(when, Action::Mark {});
-
-        let nth = log_uniform(&mut self.chain.builder.stream, 1..=CALLS_AFTER_FUNCTION_MAX);
-        let on = On { nth, ..On::new(CALLS_FACT, CALL_AFTER_FUNCTION_TIMEOUT).after(function_step) };
-        let failure_step = self.chain.branch(When::On(on), Action::FailedCall {});
-        self.repeat_after_failed_call(situation, main_node);
-        aim_steps(start, failure_step)
-    }
-
-    /// Adds steps that test whether the system still works after a failed system call. They wait for another client
-    /// write, and if `situation` is an admin command, run that command again.
-    fn repeat_after_failed_call(&mut self, situation: Situation, main_node: &str) {
-        self.chain.work(1);
-        if let Situation::Admin(admin) = situation
-            && self.chain.builder.is_command(admin)
-        {
-            self.chain.add_admin(admin, main_node);
-        }
     }
 
     /// Adds the check at the end of a short round. Some rounds then continue with writes, admin commands, a crash and

@@ -20,7 +20,7 @@ const OTHER_SEED_COUNT: usize = 2;
 
 /// If a failing plan has at least this many rounds (groups of steps that end with a `check`), the `run` command retries
 /// the failing round alone. Plans that consist of a few lengthy rounds stay below this.
-const CHECK_STEPS_MIN: usize = 6;
+const CHECK_STEPS_MIN: usize = 5;
 
 /// Returns variants of a failing plan with fewer rounds (groups of steps that end with a `check`). They keep the
 /// failing round alone, then the last 2, 4, 8 and more rounds up to it, and then all rounds up to it.

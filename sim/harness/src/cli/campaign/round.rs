@@ -1,6 +1,6 @@
 //! Reruns only the round in which a plan failed, as a cheap first attempt at a smaller reproduction.
 //!
-//! A generated plan may chain dozens of rounds: groups of steps that combine a cluster condition, an activity and a
+//! A generated plan may chain several rounds: groups of steps that combine a cluster condition, an activity and a
 //! fault. Most failures need only one of them, and a single short run shows whether that is the case.
 
 use std::ops::ControlFlow;
