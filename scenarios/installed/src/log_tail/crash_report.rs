@@ -107,6 +107,10 @@ pub struct CrashReport {
     pub headline: String,
     /// A later line that names the error, such as Java's `Caused by:` or the last line of a Python traceback.
     error_line: Option<String>,
+    /// The error that a Python or JavaScript exception declares as its original cause.
+    cause: Option<String>,
+    /// For Python, whether the next traceback belongs to an exception that was raised `from` this one.
+    causes_next: bool,
     /// The innermost function on the stack that belongs to the program's own code, if the report shows one.
     pub function: Option<String>,
     /// For Go, the number of goroutines whose stack has begun so far.
@@ -212,7 +216,10 @@ impl CrashReportParser {
 
     /// Makes `report` the crash report that the next log lines are added to, and keeps the most severe report so far as
     /// `earlier`.
-    fn begin_report(&mut self, report: CrashReport) {
+    fn begin_report(&mut self, mut report: CrashReport) {
+        if let Some(previous) = self.latest.as_ref().filter(|previous| previous.causes_next) {
+            report.cause = previous.cause.clone().or_else(|| previous.error_line.clone());
+        }
         self.earlier = self.most_severe().cloned();
         self.latest = Some(report);
     }
@@ -245,6 +252,8 @@ impl CrashReport {
             extent: if is_stop_request(headline) { Extent::Unknown } else { extent },
             headline: headline.to_owned(),
             error_line: None,
+            cause: None,
+            causes_next: false,
             function: None,
             goroutines: 0,
             has_python_frame: false,
@@ -255,6 +264,18 @@ impl CrashReport {
     /// Returns the line of the report that names the error. That is the headline, unless a later line is more specific.
     pub fn error(&self) -> &str {
         self.error_line.as_ref().unwrap_or(&self.headline)
+    }
+
+    /// Whether the report is about an uncaught exception. A panic or an abort is different, because programs also use
+    /// those to give up on purpose.
+    pub fn is_exception(&self) -> bool {
+        let is_php = self.headline.contains("Fatal error: ") && self.headline.contains(" Uncaught ");
+        matches!(self.format, Format::Python | Format::JavaStyle) || is_php || is_ruby_headline(&self.headline)
+    }
+
+    /// Returns the lines of the report that name the error and its declared causes.
+    pub fn errors_and_causes(&self) -> String {
+        [&self.headline, self.error(), self.cause.as_deref().unwrap_or_default()].join("\n")
     }
 
     /// Whether the report's last line is so old at `now_ns` that no further line can belong to it.
@@ -297,6 +318,10 @@ impl CrashReport {
                 self.error_line = Some(text.to_owned());
                 None
             }
+            Format::JavaStyle if text.starts_with("[cause]: ") => {
+                self.cause = Some(text.to_owned());
+                None
+            }
             Format::JavaStyle => java_frame_function(text),
             Format::Sanitizer if text.starts_with('#') => {
                 text.split_once(" in ").and_then(|(_, frame)| frame.split([' ', '(']).next())
@@ -336,7 +361,12 @@ impl CrashReport {
     /// Parses a line of a Python traceback, to record the function that crashed and the exception. A traceback lists
     /// the frames from the outermost one inwards, and ends with the exception.
     fn parse_python_line(&mut self, line: &str) {
+        // An exception group indents its members behind a bar, and their frames even further.
+        if let Some(member) = line.trim_start().strip_prefix("| ").filter(|member| !is_indented(member)) {
+            self.cause = Some(member.to_owned());
+        }
         if self.error_line.is_some() {
+            self.causes_next |= line.starts_with("The above exception was the direct cause");
             return;
         }
 
@@ -367,18 +397,23 @@ fn classify_headline(line: &str) -> Option<(Format, Extent)> {
         None => line.contains(pattern),
     };
 
-    // Reports from Ruby and UBSan begin with a source location.
+    // Reports from UBSan begin with a source location.
     let first_word = line.split(' ').next().unwrap_or_default();
-    let is_ruby = first_word.contains(".rb:") && first_word.ends_with(":in") && line.ends_with(')');
     let is_ubsan = line[first_word.len()..].starts_with(" runtime error: ") && is_source_location(first_word);
 
     match HEADLINES.iter().find(|(pattern, ..)| matches(pattern)) {
         Some((_, Format::Rust, _)) if line.contains("thread 'main'") => Some((Format::Rust, Extent::MainThread)),
         Some((_, format, extent)) => Some((*format, *extent)),
-        None if is_ruby => Some((Format::Other, Extent::MainThread)),
+        None if is_ruby_headline(line) => Some((Format::Other, Extent::MainThread)),
         None if is_ubsan => Some((Format::Sanitizer, Extent::Thread)),
         None => None,
     }
+}
+
+/// Whether a line reports an uncaught Ruby exception, as in `a.rb:1:in 'save': no entry (KeyError)`.
+fn is_ruby_headline(line: &str) -> bool {
+    let first_word = line.split(' ').next().unwrap_or_default();
+    first_word.contains(".rb:") && first_word.ends_with(":in") && line.ends_with(')')
 }
 
 /// Returns the function's name from a JVM, .NET or JavaScript stack frame such as `at a.B.run(B.java:3)`. Returns

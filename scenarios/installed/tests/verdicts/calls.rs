@@ -79,7 +79,7 @@ fn the_rest_of_a_short_write_fails_and_excuses_an_exit() {
 fn a_clean_exit_with_a_message_is_allowed_and_any_other_end_is_not() {
     let folder = with_saver();
     let write = &failing("write", "*");
-    for mode in ["exits", "aborts", "alarms", "careful", "dies"] {
+    for mode in ["exits", "aborts", "alarms", "careful", "dies", "drains"] {
         folder.expect(&system(mode, ""), write, 0, Excuse(&["failed-call"]));
     }
     folder.expect(&system("crashes", ""), write, 1, Signal(11));
@@ -91,11 +91,33 @@ fn a_clean_exit_with_a_message_is_allowed_and_any_other_end_is_not() {
     for mode in ["leaves", "heap"] {
         folder.expect(&system(mode, ""), write, 1, Fingerprint("no-alarms/"));
     }
-    // Its last line comes three seconds later, and does not name the error.
+    // Its last line comes three seconds later, and names another error.
     folder.expect(&system("lingers", ""), write, 1, Fingerprint("programs-go-on/"));
     // A program that may exit must still come back.
     let once = system("exits", "").replace("exec ", "[ ! -e state.tmp ] || { echo no way; exit 1; }; exec ");
     folder.expect(&once, write, 1, Fingerprint("programs-go-on/"));
+}
+
+#[test]
+fn an_uncaught_exception_is_excused_only_if_it_is_the_injected_error() {
+    let folder = Folder::new("");
+    let server = "while echo a > file; do sleep 0.1; done; cat /here/report; exit 1";
+    let system = format!("[node.db]\ncommand = '{server}'\nready = 'true'\n[run]\ntime = '1s'\nrecovery = '3s'\n");
+    let python = |error| format!("Traceback (most recent call last):\n  File \"a\", line 9, in <module>\n{error}\n");
+    let node = |error| format!("/a.js:1\n  ^\n{error}\n    at add (/a.js:1:1)\nNode.js v20.1.0\n");
+    let injected = python("OSError: [Errno 28] No space left on device: 'assertions'");
+    for (report, status) in [
+        (injected.clone(), 0),
+        (format!("{injected}The above exception was the direct cause of:\n{}", python("SaveError: a")), 0),
+        (format!("{injected}During handling of the above exception:\n{}", python("UnboundLocalError: a")), 1),
+        (node("Error: ENOSPC: no space left on device"), 0),
+        (node("TypeError: Cannot read properties of null"), 1),
+        ("cannot save assertions to segmentation-jobs\n".to_owned(), 0),
+    ] {
+        folder.write("report", &report);
+        let sign = if status == 0 { Excuse(&["failed-call"]) } else { Fingerprint("programs-go-on/ended") };
+        folder.expect(&system, &failing("open", "file"), status, sign);
+    }
 }
 
 #[test]

@@ -25,7 +25,8 @@ static int failed(const char *call) {
     if (is("stumbles")) usleep(50000), puts("fatal: bad state"), abort();
     if (is("careful")) printf("%s; aborting to avoid corruption\n", strerror(errno)), abort();
     printf("%s%s: %s\n", is("alarms") ? "PANIC " : "", call, strerror(errno));
-    if (is("lingers")) sleep(3), puts("bored"), exit(1);
+    if (is("lingers")) sleep(3), puts("error: bad index"), exit(1);
+    if (is("drains")) sleep(3), puts("shutdown complete"), exit(1);
     if (is("exits")) exit(1);
     if (is("aborts")) abort();
     if (is("asserts")) assert(!"saved");

@@ -12,6 +12,7 @@ use machine::{
 use super::programs::{Owner, Programs};
 use crate::{
     facts::Fact,
+    log_tail::CrashReport,
     run::core::{Core, NoEffect, Phase},
     spec::{
         calls::{self, CALLS_FACT},
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// For this long after a step made a system call fail, a log line with a matching error is attributed to that failure.
-const ERROR_REPORT_WINDOW: Nanos = Nanos::secs(30);
+pub const ERROR_REPORT_WINDOW: Nanos = Nanos::secs(30);
 
 /// Lower-case phrases with which programs log the errors that steps inject into system calls, such as `ENOSPC`.
 const INJECTED_ERROR_PHRASES: [&str; 23] = [
@@ -62,14 +63,27 @@ const NEWER_ERROR_PHRASES: [&str; 8] = [
     "short write",
 ];
 
+/// Lower-case phrases of the exceptions that libraries raise for an injected error without naming it.
+const TRANSLATED_ERROR_PHRASES: [&str; 6] = [
+    "unable to open database",
+    "can't start new thread",
+    "failed to map segment",
+    "map failed",
+    "gaierror",
+    "enotfound",
+];
+
+/// Lower-case phrases with which a runtime, a shell or a signal handler reports SIGSEGV.
+const SEGFAULT_PHRASES: [&str; 4] = ["sigsegv", "segmentation fault", "segmentation violation", "signal 11"];
+
 /// Lower-case phrases with which runtimes report a crash that the program did not choose, such as a null dereference.
 const UNINTENDED_CRASH_PHRASES: [&str; 20] = [
     "runtime error",
     "assert",
-    "sigsegv",
     "segfault",
-    "segmentation",
-    "signal 11",
+    "with overflow",
+    "out of range for slice",
+    "entered unreachable code",
     "sanitizer",
     "nullpointer",
     "nonetype",
@@ -171,6 +185,11 @@ fn kind_and_subject(attempt: &CallAttempt) -> (Text, Text) {
 /// Whether a line of a node's log appears to report a system call that a step made fail recently: it contains an error
 /// such as `no space`, and no sign of an unintended crash.
 pub fn reports_injected_error(core: &mut Core<'_>, node: usize, line: &str) -> bool {
+    names_injected_error(core, node, line) && !reports_unintended_crash(line)
+}
+
+/// Whether a line of a node's log contains an error such as `no space`, soon after a step made a system call fail.
+pub fn names_injected_error(core: &mut Core<'_>, node: usize, line: &str) -> bool {
     let now_ns = core.now_ns();
     let Some(failed_ns) = core.cluster.failed_call_ns(node as HostId) else { return false };
     if now_ns - failed_ns > ERROR_REPORT_WINDOW.0 {
@@ -179,14 +198,27 @@ pub fn reports_injected_error(core: &mut Core<'_>, node: usize, line: &str) -> b
     let line = line.to_lowercase();
     let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| line.contains(phrase));
     let has_newer_phrases = kernel::version(&core.plan.knobs) >= Fix::RealisticFailures.version();
-    let names_error =
-        contains_any(&INJECTED_ERROR_PHRASES) || (has_newer_phrases && contains_any(&NEWER_ERROR_PHRASES));
-    names_error && !reports_unintended_crash(&line)
+    contains_any(&INJECTED_ERROR_PHRASES) || (has_newer_phrases && contains_any(&NEWER_ERROR_PHRASES))
+}
+
+/// Whether an uncaught exception, or one of its declared causes, is an error that steps inject into system calls.
+pub fn is_injected_exception(report: &CrashReport) -> bool {
+    // Only the type shows a failed assertion, because the message may contain any file name.
+    let exception_type = report.error().split(": ").next().unwrap_or_default();
+    let text = report.errors_and_causes().to_lowercase();
+    let mut phrases = INJECTED_ERROR_PHRASES.iter().chain(&NEWER_ERROR_PHRASES).chain(&TRANSLATED_ERROR_PHRASES);
+    phrases.any(|phrase| text.contains(phrase)) && !reports_unintended_crash(exception_type)
+}
+
+/// Whether log text reports SIGSEGV. A signal handler can make that crash look like a clean exit.
+pub fn reports_segfault(text: &str) -> bool {
+    let text = text.to_lowercase();
+    SEGFAULT_PHRASES.iter().any(|phrase| text.contains(phrase))
 }
 
 /// Whether log text reports a crash that the program did not choose, such as a segfault or a failed assertion. A failed
 /// system call never excuses such a crash.
 pub fn reports_unintended_crash(text: &str) -> bool {
     let text = text.to_lowercase();
-    UNINTENDED_CRASH_PHRASES.iter().any(|phrase| text.contains(phrase))
+    UNINTENDED_CRASH_PHRASES.iter().chain(&SEGFAULT_PHRASES).any(|phrase| text.contains(phrase))
 }

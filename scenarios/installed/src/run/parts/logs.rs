@@ -111,9 +111,9 @@ impl Logs {
         }
 
         let alarm = core.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
-        if is_node && calls::reports_injected_error(core, host, line) {
+        if is_node && calls::names_injected_error(core, host, line) {
             self.injected_error_logged_ns.insert(host, at_ns);
-            if alarm.is_some() {
+            if alarm.is_some() && !calls::reports_unintended_crash(line) {
                 core.excuse(ExcuseReason::FailedCall(Excused::Alarms), &[host]);
             }
         }

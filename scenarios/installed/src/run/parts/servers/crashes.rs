@@ -243,7 +243,7 @@ impl Servers {
         let is_damaged = context.core.is_excused(node, Excused::Silence);
         if !is_damaged
             && !report.gives_up()
-            && self.injected_cause(context, node, ExitManner::Crash, report.error()).is_none()
+            && self.injected_cause(context, node, ExitManner::of_crash(Some(report)), report.error()).is_none()
         {
             let reason = Some(report.error());
             let termination =

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{ExitContext, STOP_TIMEOUT, Servers};
 use crate::{
     facts::excuse::{ExcuseReason, Excused},
+    log_tail::{self, CrashReport},
     run::parts::calls,
 };
 
@@ -29,6 +30,21 @@ pub enum ExitManner {
     Clean,
     /// The server panicked, aborted, or exited without logging anything.
     Crash,
+    /// The server did not catch the exception for an error of the kind that steps inject.
+    InjectedException,
+    /// The server did not catch some other exception.
+    OtherException,
+}
+
+impl ExitManner {
+    /// Classifies an exit that was not clean by the crash report in the server's log, if there is one.
+    pub fn of_crash(report: Option<&CrashReport>) -> Self {
+        match report.filter(|report| report.is_exception() && !report.gives_up()) {
+            Some(report) if calls::is_injected_exception(report) => Self::InjectedException,
+            Some(_) => Self::OtherException,
+            None => Self::Crash,
+        }
+    }
 }
 
 /// A server's clean exit during or just after a long `hold` step, which suspended one of its threads. Only a control
@@ -79,15 +95,29 @@ impl Servers {
         let failed_ns = core.cluster.failed_call_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns)?;
         let elapsed_ns = core.now_ns() - failed_ns;
 
-        // A server may exit cleanly, abort at once with a message, or log the error and then panic with another
-        // message. Any other crash is a bug in its error handling.
-        let is_deliberate = manner == ExitManner::Clean || elapsed_ns <= DELIBERATE_ABORT_WINDOW.0;
-        let explained_itself =
-            is_deliberate && logs.has_printed_since(node, failed_ns) || logs.has_logged_injected_error(node, failed_ns);
-        let gave_up_promptly =
-            explained_itself && !calls::reports_unintended_crash(reason) && elapsed_ns <= ERROR_EFFECT_WINDOW.0;
+        let is_prompt = elapsed_ns <= ERROR_EFFECT_WINDOW.0;
+        let is_recent = elapsed_ns <= calls::ERROR_REPORT_WINDOW.0;
+        let has_printed = logs.has_printed_since(node, failed_ns);
+        let has_logged_error = logs.has_logged_injected_error(node, failed_ns);
 
-        let is_explained = gave_up_promptly || calls::reports_injected_error(core, node, reason);
+        let is_explained = match manner {
+            ExitManner::Clean => {
+                // An orderly shutdown takes time. But if it ends with another error, that error is the reason.
+                let has_shut_down = has_logged_error && is_recent && !log_tail::reports_error(reason);
+                let gave_up =
+                    is_prompt && has_printed || has_shut_down || calls::names_injected_error(core, node, reason);
+                gave_up && !calls::reports_segfault(reason)
+            }
+            ExitManner::Crash => {
+                // A server may abort at once with a message, or log the error and then panic with another message.
+                let is_deliberate =
+                    has_printed && elapsed_ns <= DELIBERATE_ABORT_WINDOW.0 || has_logged_error && is_prompt;
+                is_deliberate && !calls::reports_unintended_crash(reason)
+                    || calls::reports_injected_error(core, node, reason)
+            }
+            ExitManner::InjectedException => is_recent,
+            ExitManner::OtherException => false,
+        };
         is_explained.then_some(ExcuseReason::FailedCall(Excused::Ends))
     }
 

@@ -201,7 +201,7 @@ impl Servers {
 
         let has_crashed = report.is_some() || context.logs.has_panic(node) && !status.success();
         if has_crashed && let Some(reason) = context.logs.reason_or_report(node, reason, report.as_ref()) {
-            self.excuse_injected_error(context, node, ExitManner::Crash, &reason);
+            self.excuse_injected_error(context, node, ExitManner::of_crash(report.as_ref()), &reason);
             let headline = "it panics while it stops";
             let termination = Termination::new(context.core, node, headline, frozen::PANIC_DURING_STOP, Some(&reason))
                 .with_status(known_status.map(ProcessStatus::from).unwrap_or_default())
@@ -235,7 +235,11 @@ impl Servers {
         self.by_node[node].has_exited_successfully = status.success();
         let termination = describe_exit(context, node, status, reason.as_deref(), report.as_ref());
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
-        let manner = if report.is_none() && reason.is_some() { ExitManner::Clean } else { ExitManner::Crash };
+        let manner = if report.is_none() && reason.is_some() {
+            ExitManner::Clean
+        } else {
+            ExitManner::of_crash(report.as_ref())
+        };
 
         // Look for a reason to tolerate the exit. All exits of a node with a damaged file are already tolerated.
         let is_damaged = context.core.is_excused(node, Excused::Silence);
@@ -370,7 +374,12 @@ impl Servers {
         let reason = context.logs.reason_or_report(node, reason, report.as_ref());
         if signal.is_excusable {
             let last_message = reason.clone().or_else(|| context.logs.last_error_line(node));
-            self.excuse_injected_error(context, node, ExitManner::Crash, &last_message.unwrap_or_default());
+            self.excuse_injected_error(
+                context,
+                node,
+                ExitManner::of_crash(report.as_ref()),
+                &last_message.unwrap_or_default(),
+            );
         }
 
         let executable = log_tail::display_line(&death.path.file_name().unwrap_or_default().to_string_lossy());
