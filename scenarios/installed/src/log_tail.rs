@@ -332,6 +332,18 @@ pub fn stable_cause(line: &str) -> String {
     text.trim_end_matches("(os error").trim_end_matches([' ', '.', ':', ';', ',']).to_owned()
 }
 
+/// Prepares log lines for a summary of many runs. Removes their timestamps, and replaces every other word that contains
+/// a digit with `#`.
+pub fn without_numbers(lines: &str) -> String {
+    let mask_line = |line| {
+        let message = Some(log_message(line)).filter(|message| !message.is_empty()).unwrap_or_else(|| line.to_owned());
+        let words = message.split_whitespace().map(|word| if word.contains(char::is_numeric) { "#" } else { word });
+        let words = words.skip_while(|word| *word == "#" || is_date_word(word.trim_matches('[')));
+        words.collect::<Vec<_>>().join(" ")
+    };
+    display_line(&lines.lines().map(mask_line).collect::<Vec<_>>().join("\n"))
+}
+
 /// Whether `word` is a month, a weekday or a time zone as they appear in log timestamps.
 fn is_date_word(word: &str) -> bool {
     DATE_WORDS.split(' ').any(|date_word| date_word == word)

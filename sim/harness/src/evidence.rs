@@ -110,6 +110,9 @@ pub enum Row {
     Reported(String, u64),
     /// The run hit the known failure with this fingerprint, and continued.
     Known(String),
+    /// A program logged a message that even a short summary must quote, such as the reason for an excused exit.
+    #[doc(hidden)]
+    Notice(Term),
 }
 
 /// How a client operation ended.

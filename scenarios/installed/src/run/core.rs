@@ -48,7 +48,8 @@ use crate::{
         Fact, Operation,
         excuse::{ActiveExcuses, ExcuseReason, Excused},
     },
-    spec::{Installed, SystemFile, machines::Machines, steps::Action},
+    log_tail,
+    spec::{Installed, SystemFile, machines::Machines, steps::Action, terms::Notice},
 };
 
 /// How often, in simulated time, the run polls for changes that cause no event, such as a new line in a log file, a
@@ -420,6 +421,19 @@ impl Core<'_> {
     /// Counts, for the summary, a failure that the run tolerated. The checkers are not told.
     pub fn count_excuse(&mut self, excuse: Term) {
         *self.excuse_and_gap_counts.entry(Row::Excuse(excuse)).or_default() += 1;
+    }
+
+    /// Records a message from a machine's log for the summary. Messages that differ only in numbers count once.
+    pub fn record_notice(&mut self, notice: Notice, host: usize, message: &str) {
+        /// Keeps the summary readable if each message has another key or name in it.
+        const NOTICES_MAX: usize = 20;
+
+        let kind = self.machine_kind(host);
+        let rows = &mut self.excuse_and_gap_counts;
+        let row = Row::Notice(notice.with(&[&kind, &log_tail::without_numbers(message)]));
+        let fits =
+            rows.contains_key(&row) || rows.keys().filter(|row| matches!(row, Row::Notice(_))).count() < NOTICES_MAX;
+        rows.insert(if fits { row } else { Row::Notice(Notice::Overflow.with(&[&kind])) }, 1);
     }
 
     /// Whether the checkers would currently tolerate this kind of failure, such as an exit, on the machine.

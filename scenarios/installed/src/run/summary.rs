@@ -96,6 +96,7 @@ fn excuse_and_gap_lines(evidence: &Evidence) -> Vec<String> {
                 counted(count, "run")
             )),
             Row::Excuse(excuse) => excuses.push((describe(excuse), count)),
+            Row::Notice(notice) => lines.push(format!("{} ({})", describe(notice), counted(count, "run"))),
             Row::Gap(gap) => gaps.push(describe(gap)),
             _ => {}
         }

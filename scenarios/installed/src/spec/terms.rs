@@ -278,6 +278,16 @@ terms! {
         EarlyEnd "early-end" "late failures, in runs that ended early: `without = [\"early-ends\"]` checks them",
     }
 
+    /// The log messages that every summary quotes. The names are the kind of machine and the message.
+    Notice {
+        ExcusedExit "excused-exit" "excused an exit of `{0}`: {1}",
+        ExcusedAlarm "excused-alarm" "excused an alarm of `{0}`: {1}",
+        InjectedAlarm "injected-alarm"
+            "an alarm of `{0}` reports a disk error that Reenact injected; to accept it, narrow the pattern in \
+             `alarms` or add the failure to `known`: {1}",
+        Overflow "more-notices" "`{0}` logged more such messages; `replay --log info` shows them all",
+    }
+
     /// The conditions that a failure may depend on, other than obligations. A saved plan records them, and a later pass
     /// counts as a fix only if its run met them too.
     Need {

@@ -5,7 +5,7 @@ use crate::{
     folder::{Folder, SERVER},
     outcome::{
         Outcome,
-        Sign::{Cause, Checked, Excuse, ExcusedOnce, Fingerprint, Not},
+        Sign::{Cause, Checked, Excuse, ExcusedOnce, Fingerprint, Is, Not},
         expect,
     },
     promises::CLOCK,
@@ -157,4 +157,27 @@ fn a_failed_sync_of_a_directory_does_not_fail_again_in_the_next_start() {
         0,
         &[ExcusedOnce(&["disk-error", "db"])],
     );
+}
+
+#[test]
+fn the_short_summary_quotes_each_distinct_excused_message_once() {
+    let server = "echo >> starts; n=$(wc -l < starts); case $n in 1 | 2) sleep 2; echo lease $n is gone;; \
+                  3) echo no quorum;; *) exec sleep 1000;; esac; exit 1";
+    let folder = Folder::new(&format!(
+        "[node.db]\nrestart = 'always'\nready = 'true'\ncommand = '{server}'\n[run]\ntime = '9s'\nfaults = []\n"
+    ));
+    let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
+    let counts = ["lease # is gone", "no quorum"].map(|message| text.matches(message).count());
+    assert_eq!((status, counts), (0, [1, 1]), "{text}");
+}
+
+#[test]
+fn an_alarm_about_an_injected_disk_error_fails_with_advice() {
+    let full = "{ at = '1s', do = 'disk-full', node = 'db', for = '500ms' }";
+    let advice = Is("/plans/0/runs/0/evidence/notices/0/term/0", "injected-alarm");
+    for (message, sign) in [("No space left on device", advice), ("bad index", Not(&advice))] {
+        let server = format!("while echo a > file; do sleep 0.1; done; echo PANIC {message}; sleep 100");
+        let system = format!("[node.db]\ncommand = '{server}'\n{RUN}alarms = ['PANIC']");
+        expect(replay(&system, full), 1, &[Fingerprint("no-alarms/"), sign]);
+    }
 }

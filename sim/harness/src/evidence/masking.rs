@@ -72,7 +72,7 @@ fn change_fingerprint(fingerprint: &mut String, check: &str, change: &dyn Fn(&st
 }
 
 /// Applies `change` to the parts of an evidence row that may contain a program's output: the reason why a run did not
-/// exercise part of the system file, the message of an assertion, or the fingerprint of a known failure.
+/// exercise part of the system file, an assertion, a quoted log line, or the fingerprint of a known failure.
 fn change_row(row: Row, change: &dyn Fn(&str) -> String) -> Row {
     match row {
         Row::Lacking(subject, why) => Row::Lacking(subject, change_names(why, change)),
@@ -81,6 +81,7 @@ fn change_row(row: Row, change: &dyn Fn(&str) -> String) -> Row {
             Row::Assertion(Assertion { name: change(&assertion.name), ..assertion }, result)
         }
         Row::Known(fingerprint) => Row::Known(change(&fingerprint)),
+        Row::Notice(notice) => Row::Notice(change_names(notice, change)),
         other => other,
     }
 }

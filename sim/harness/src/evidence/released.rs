@@ -183,6 +183,7 @@ fn legacy_key(system: &AnySystem, row: &Row) -> Option<String> {
         | Row::OfPlan(..)
         | Row::Late(_)
         | Row::Reported(..)
+        | Row::Notice(_)
         | Row::Known(_) => {
             return None;
         }

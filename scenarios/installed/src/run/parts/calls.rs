@@ -50,6 +50,9 @@ const INJECTED_ERROR_PHRASES: [&str; 23] = [
     "eaddrnotavail",
 ];
 
+/// Lower-case phrases with which programs log the errors that disk faults cause.
+const DISK_ERROR_PHRASES: [&str; 3] = ["no space left", "input/output error", "i/o error"];
+
 /// Further phrases for injected errors, from musl, resolvers and the JVM. An excuse changes the rest of a run, so they
 /// count only with [`Fix::RealisticFailures`].
 const NEWER_ERROR_PHRASES: [&str; 8] = [
@@ -199,6 +202,13 @@ pub fn names_injected_error(core: &mut Core<'_>, node: usize, line: &str) -> boo
     let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| line.contains(phrase));
     let has_newer_phrases = kernel::version(&core.plan.knobs) >= Fix::RealisticFailures.version();
     contains_any(&INJECTED_ERROR_PHRASES) || (has_newer_phrases && contains_any(&NEWER_ERROR_PHRASES))
+}
+
+/// Whether a line of a node's log names a disk error, soon after a disk fault made one of the node's calls fail.
+pub fn names_disk_fault(core: &mut Core<'_>, node: usize, line: &str) -> bool {
+    let Some(error_ns) = core.cluster.disk_error_ns(node as HostId) else { return false };
+    let line = line.to_lowercase();
+    core.now_ns() - error_ns <= ERROR_REPORT_WINDOW.0 && DISK_ERROR_PHRASES.iter().any(|phrase| line.contains(phrase))
 }
 
 /// Whether an uncaught exception, or one of its declared causes, is an error that steps inject into system calls.

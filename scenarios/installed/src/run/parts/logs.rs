@@ -32,6 +32,7 @@ use crate::{
     log_tail::{self, CrashReport, CrashReportParser, LogTail, display_line},
     run::core::{BACKGROUND_POLL_INTERVAL, Core, Phase, Stop, fail},
     runners::clean_output_line,
+    spec::terms::Notice,
 };
 
 /// The message for `EROFS` without its first letter, which only some programming languages capitalise. The run searches
@@ -126,6 +127,11 @@ impl Logs {
             core.record(host, at_ns, Body::Node(Fact::Log { line: Text::from(line) }));
         }
         if let Some((alarm, offset)) = alarm {
+            if core.is_excused(host, Excused::Alarms) {
+                core.record_notice(Notice::ExcusedAlarm, host, line);
+            } else if is_node && calls::names_disk_fault(core, host, line) {
+                core.record_notice(Notice::InjectedAlarm, host, line);
+            }
             let excerpt = &line[line.floor_char_boundary(offset.saturating_sub(ALARM_CONTEXT_BYTES))..];
             let site = format!("{}: {}", core.machine_kind(host), log_tail::cause_with_files(line));
             core.record_fact(

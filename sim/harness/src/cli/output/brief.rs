@@ -27,7 +27,19 @@ pub(crate) fn passing_summary(system: &AnySystem, tally: &Tally, obligations: &[
         text += &sentence;
         text += "\n";
     }
+    text += &notice_lines(system, &tally.totals.evidence);
     text + &not_checked_lines(system, &tally.totals.evidence) + &not_tested_line(tally, obligations)
+}
+
+/// Returns a line for each distinct log message that the user must see, such as the reason for an excused exit.
+pub(crate) fn notice_lines(system: &AnySystem, evidence: &Evidence) -> String {
+    let mut text = String::new();
+    for (row, runs) in evidence.rows() {
+        if let Row::Notice(notice) = row {
+            text += &format!("{} ({})\n", inline(&system.describe_term(notice)), counted(runs, "run"));
+        }
+    }
+    text
 }
 
 /// Returns a "not checked" line for each of the first [`NOT_CHECKED_LINES_MAX`] things that the runs were unable to

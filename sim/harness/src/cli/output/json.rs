@@ -45,7 +45,8 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
 /// Returns the `evidence` object of `--json` for one or more runs. It counts what they checked and left unchecked, the
 /// events that relaxed a checker, their assertions, and their client operations.
 pub(crate) fn evidence(evidence: &Evidence) -> Value {
-    let mut lists = BTreeMap::from(["met", "lacking", "against", "gaps", "excuses"].map(|name| (name, Vec::new())));
+    let mut lists =
+        BTreeMap::from(["met", "lacking", "against", "gaps", "excuses", "notices"].map(|name| (name, Vec::new())));
     let mut checked = BTreeMap::new();
     let mut known = BTreeMap::new();
     for (row, count) in evidence.rows() {
@@ -56,6 +57,7 @@ pub(crate) fn evidence(evidence: &Evidence) -> Value {
             Row::Against(term, why) => add("against", json!({ "term": term, "why": why, "count": count })),
             Row::Gap(term) => add("gaps", json!({ "term": term, "count": count })),
             Row::Excuse(term) => add("excuses", json!({ "term": term, "count": count })),
+            Row::Notice(term) => add("notices", json!({ "term": term, "count": count })),
             Row::Checked(check) => {
                 checked.insert(check, count);
             }

@@ -77,7 +77,9 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
         let totals = if jobs.args.verbose {
             table.to_owned()
         } else {
-            brief::counts_line(&results.tally) + &tolerated_failure_lines(jobs, summary)
+            brief::counts_line(&results.tally)
+                + &brief::notice_lines(system, &results.tally.totals.evidence)
+                + &tolerated_failure_lines(jobs, summary)
         };
         output::print(&format!("\n{totals}"));
     } else {

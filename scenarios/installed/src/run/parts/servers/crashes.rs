@@ -18,6 +18,7 @@ use crate::{
         core::Core,
         parts::{missing_files, programs::Programs},
     },
+    spec::{settings::Restart, terms::Notice},
 };
 
 /// The maximum number of stack frames that the message about a crash lists.
@@ -28,6 +29,8 @@ const FRAMES_MAX: usize = 8;
 pub struct Termination {
     /// The start of the message: how the server terminated, and the reason from its log.
     summary: String,
+    /// The explanation from the server's log.
+    reason: Option<String>,
     /// The part of the fingerprint that tells this exit from others. It omits details that vary between runs.
     pub site: String,
     status: ProcessStatus,
@@ -69,6 +72,7 @@ impl Termination {
         };
         Self {
             summary,
+            reason: reason.map(str::to_owned),
             site,
             status: ProcessStatus::default(),
             function: None,
@@ -146,7 +150,18 @@ impl Servers {
             + &termination.stack_clause
             + &termination.missing_file_clause
             + &termination.earlier_error_clause;
-        let Termination { site, status, function, missing_file, .. } = termination;
+        let Termination { site, status, function, missing_file, reason, .. } = termination;
+
+        if core.is_excused(node, Excused::Ends)
+            && let Some(reason) = reason
+        {
+            let is_routine = status.code == Some(0)
+                && core.system.nodes[node].restart == Restart::Always
+                && !log_tail::reports_error(&reason);
+            if !is_routine {
+                core.record_notice(Notice::ExcusedExit, node, &reason);
+            }
+        }
 
         let is_first_violation = !core.is_excused(node, Excused::Ends) && !core.recorder.has_violation();
         if is_first_violation {
@@ -249,6 +264,8 @@ impl Servers {
             let termination =
                 Termination::new(context.core, node, "one of its processes crashes", frozen::EXIT, reason);
             self.defer_late_crash(context.core, node, termination.with_report(Some(report)));
+        } else {
+            context.core.record_notice(Notice::ExcusedExit, node, report.error());
         }
         context.logs.mark_fatal_report_handled(node);
     }

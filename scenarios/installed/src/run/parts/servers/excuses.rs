@@ -7,7 +7,7 @@ use harness::plan::Nanos;
 use machine::cluster::HostId;
 use serde::{Deserialize, Serialize};
 
-use super::{ExitContext, STOP_TIMEOUT, Servers};
+use super::{ExitContext, Servers};
 use crate::{
     facts::excuse::{ExcuseReason, Excused},
     log_tail::{self, CrashReport},
@@ -19,9 +19,6 @@ pub(super) const ERROR_EFFECT_WINDOW: Nanos = Nanos::secs(1);
 
 /// A crash within this time after a failed system call counts as a deliberate abort, if the server printed a message.
 const DELIBERATE_ABORT_WINDOW: Nanos = Nanos::millis(1);
-
-/// Lower-case phrases with which programs log the errors that disk faults cause.
-const DISK_ERROR_PHRASES: [&str; 3] = ["no space left", "input/output error", "i/o error"];
 
 /// Whether a server that exited by itself appears to have done so on purpose.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -134,12 +131,8 @@ impl Servers {
         let Some(error_ns) = core.cluster.disk_error_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns) else {
             return false;
         };
-        let reason = reason.to_lowercase();
-        let names_disk_error = DISK_ERROR_PHRASES.iter().any(|phrase| reason.contains(phrase));
         let elapsed_ns = core.now_ns() - error_ns;
-        faults.is_disk_full(node)
-            || elapsed_ns <= ERROR_EFFECT_WINDOW.0
-            || names_disk_error && elapsed_ns <= STOP_TIMEOUT.0
+        faults.is_disk_full(node) || elapsed_ns <= ERROR_EFFECT_WINDOW.0 || calls::names_disk_fault(core, node, reason)
     }
 
     /// Handles a server's clean exit that may come from its watchdog, because a `hold` step suspended one of its
