@@ -61,7 +61,7 @@ harness::facts! {
     /// A program could not be used in time, although everything was healed.
     Silent "silent" { why: Text } { site: String, missing_file: Option<String>, headline: Option<String> }
     /// A program, or one of its processes, exited or crashed.
-    Ended "ended" { how: Text } { site: String, status: ProcessStatus, missing_file: Option<String> }
+    Ended "ended" { how: Text } { site: String, status: ProcessStatus, missing_file: Option<String>, is_thread: bool }
     /// A program printed a line.
     Log "log" { line: Text } {}
     /// A line of a log has a text that means a failure.
@@ -168,6 +168,7 @@ impl Fact {
             Self::StateDiffers { name, kind, .. } => format!("`{name}` differs in lines `{kind}`"),
             Self::Ready {} => "is ready".to_owned(),
             Self::Silent { why, .. } => format!("cannot be used: {why}"),
+            Self::Ended { how, is_thread: true, .. } => how.to_string(),
             Self::Ended { how, .. } => describe_exit(how),
             Self::Log { line } => format!("prints `{line}`"),
             Self::Alarm { text, line, .. } => format!("prints a line with the alarm `{text}`: {line}"),

@@ -10,11 +10,13 @@
 //! | `crash_report` | parses what language runtimes print for a panic or an uncaught exception |
 //! | `cases` | guesses the failed test cases from a test runner's output |
 //! | `files` | extracts file names from a line |
+//! | `threads` | recognises panics and exceptions that end only one thread |
 
 mod cases;
 mod classify;
 mod crash_report;
 mod files;
+mod threads;
 
 use std::collections::VecDeque;
 
@@ -24,8 +26,9 @@ use self::classify::{contains_any, is_source_location, reports_fatal_error};
 pub use self::{
     cases::{PytestSummary, cases_run, failed_cases},
     classify::{is_setup_mistake, may_be_setup_mistake, reports_error, suggests_root_problem},
-    crash_report::{CrashReport, CrashReportParser},
+    crash_report::{CrashReport, CrashReportParser, names_network_error},
     files::file_clause,
+    threads::{ThreadFailure, ThreadFailureParser},
 };
 
 /// The maximum number of lines in a [`LogTail`]. It is large because a crash report can have thousands of lines.

@@ -37,6 +37,9 @@ impl SingleEventChecker {
     /// Checks that no server exits or crashes on its own.
     pub const NO_EXITS: Self = Self::new(|fact| match fact {
         Fact::Ready {} => Some(Ok(())),
+        Fact::Ended { how, site, is_thread: true, .. } => {
+            Some(Err(violation_at(frozen::THREAD_PANICKED, site.clone(), how.to_string())))
+        }
         Fact::Ended { how, site, .. } => {
             let site = frozen::site(frozen::PROGRAM_ENDED, site);
             Some(Err(violation_at("ended", site, format!("the program ended by itself: {how}"))))

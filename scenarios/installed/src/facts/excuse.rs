@@ -195,7 +195,8 @@ impl ActiveExcuses {
     /// alarm that must be tolerated. If it was to be tolerated only once, the next one counts as a failure again.
     pub fn observe(&mut self, node: NodeId, body: &Body<Installed>) -> bool {
         let what = match body {
-            Body::Node(Fact::Ended { .. }) => Excused::Ends,
+            // A thread's panic is reported late, so the excuses that are active by then do not apply to it.
+            Body::Node(Fact::Ended { is_thread: false, .. }) => Excused::Ends,
             Body::Node(Fact::Alarm { .. }) => Excused::Alarms,
             Body::Node(Fact::Excused { excuse, .. })
                 if matches!(excuse.span, ExcuseSpan::Once | ExcuseSpan::UntilWiped) =>
@@ -230,8 +231,13 @@ mod tests {
 
     #[test]
     fn an_excuse_covers_only_its_machine_and_its_span() {
-        let ended =
-            Body::Node(Fact::Ended { how: "".into(), site: String::new(), status: <_>::default(), missing_file: None });
+        let ended = Body::Node(Fact::Ended {
+            how: "".into(),
+            site: String::new(),
+            status: <_>::default(),
+            missing_file: None,
+            is_thread: false,
+        });
         let alarm = Body::Node(Fact::Alarm { text: "".into(), line: "".into(), site: String::new() });
         let mut excuses = ActiveExcuses::new();
 

@@ -112,6 +112,8 @@ impl NoRecovery {
 
 /// The fingerprint text for a server that exited or crashed, and whose log names a reason.
 pub const EXIT: &str = "exit";
+/// The rule in the fingerprint of a panic that a server survived.
+pub const THREAD_PANICKED: &str = "panicked";
 /// The fingerprint text for a server that crashed after it was asked to stop.
 pub const PANIC_DURING_STOP: &str = "panic while it stops";
 

@@ -288,8 +288,7 @@ impl CrashReport {
     pub fn gives_up(&self) -> bool {
         let text = format!("{} {}", self.headline, self.error_line.as_deref().unwrap_or_default());
         let is_erlang_refusal = text.contains("application_start_failure") && !text.contains("EXIT");
-        let compact = text.to_lowercase().replace(' ', "");
-        is_erlang_refusal || NETWORK_ERRORS.split_whitespace().any(|error| compact.contains(error))
+        is_erlang_refusal || names_network_error(&text)
     }
 
     /// Parses a log line that follows the headline, to find the error message and the function that crashed. Does
@@ -390,6 +389,12 @@ impl CrashReport {
     }
 }
 
+/// Whether an error message says that a peer is unreachable.
+pub fn names_network_error(message: &str) -> bool {
+    let compact = message.to_lowercase().replace(' ', "");
+    NETWORK_ERRORS.split_whitespace().any(|error| compact.contains(error))
+}
+
 /// If `line` is the first line of a crash report, returns the report's format and how much of the program died.
 fn classify_headline(line: &str) -> Option<(Format, Extent)> {
     let matches = |pattern: &str| match pattern.strip_prefix('^') {
@@ -426,18 +431,18 @@ fn java_frame_function(line: &str) -> Option<&str> {
 }
 
 /// Whether a line names an exception that stands for a request to stop, such as `KeyboardInterrupt`.
-fn is_stop_request(line: &str) -> bool {
+pub(super) fn is_stop_request(line: &str) -> bool {
     STOP_EXCEPTIONS.iter().any(|name| line.contains(name))
 }
 
 /// Whether a log line starts with a space or a tab, as most lines of a stack trace do.
-fn is_indented(line: &str) -> bool {
+pub(super) fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
 
 /// Removes the timestamp and the program name that a wrapper puts before each log line, as in `12:00:01 [db] ` or
 /// `db | `.
-fn strip_log_prefix(mut line: &str) -> &str {
+pub(super) fn strip_log_prefix(mut line: &str) -> &str {
     while let Some((word, rest)) = line.split_once(' ').filter(|(word, _)| !word.is_empty()) {
         let is_timestamp = word.starts_with(|c: char| c.is_ascii_digit()) || is_date_word(word);
         match rest.trim_start().strip_prefix("| ") {

@@ -155,6 +155,10 @@ fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
     let checked = played
         .and_then(|()| script::sufficiency::require_sufficient_testing(world))
         .and_then(|()| script::sweep::check_all(world));
+    // A panic that a server survived comes last, so that any worse effect determines the fingerprint.
+    if end.is_complete && !matches!(checked, Ok(Some(_))) && world.report_thread_panic() {
+        return end;
+    }
     match checked {
         Ok(suspect) => end.sweep_suspect = suspect,
         Err(Stop::Violated | Stop::ObserverDone) => {}

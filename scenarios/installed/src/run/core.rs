@@ -436,6 +436,11 @@ impl Core<'_> {
         rows.insert(if fits { row } else { Row::Notice(Notice::Overflow.with(&[&kind])) }, 1);
     }
 
+    /// Records, for the summary, a known failure that does not end the run.
+    pub fn record_known_failure(&mut self, fingerprint: String) {
+        self.excuse_and_gap_counts.insert(Row::Known(fingerprint), 1);
+    }
+
     /// Whether the checkers would currently tolerate this kind of failure, such as an exit, on the machine.
     pub fn is_excused(&self, host: usize, failure: Excused) -> bool {
         self.excuses.covers(host as NodeId, failure)

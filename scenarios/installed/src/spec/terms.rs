@@ -282,6 +282,8 @@ terms! {
     Notice {
         ExcusedExit "excused-exit" "excused an exit of `{0}`: {1}",
         ExcusedAlarm "excused-alarm" "excused an alarm of `{0}`: {1}",
+        ExcusedPanic "excused-panic" "excused a panic of `{0}`: {1}",
+        ThreadException "thread-exception" "uncaught in a thread of `{0}`: {1}",
         InjectedAlarm "injected-alarm"
             "an alarm of `{0}` reports a disk error that Reenact injected; to accept it, narrow the pattern in \
              `alarms` or add the failure to `known`: {1}",

@@ -72,6 +72,7 @@ mod survival;
 mod sweeps;
 #[path = "../programs/tested.rs"]
 mod tested;
+mod threads;
 mod tools;
 mod vdso;
 mod wording;

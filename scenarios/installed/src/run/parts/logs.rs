@@ -29,7 +29,7 @@ use crate::{
         excuse::{ExcuseReason, Excused},
         frozen::{self, FrozenText},
     },
-    log_tail::{self, CrashReport, CrashReportParser, LogTail, display_line},
+    log_tail::{self, CrashReport, CrashReportParser, LogTail, ThreadFailure, ThreadFailureParser, display_line},
     run::core::{BACKGROUND_POLL_INTERVAL, Core, Phase, Stop, fail},
     runners::clean_output_line,
     spec::terms::Notice,
@@ -58,6 +58,10 @@ pub struct Logs {
     tails: BTreeMap<usize, LogTail>,
     /// The panics and uncaught exceptions in each node's log since its server last started.
     crash_reports: BTreeMap<usize, CrashReportParser>,
+    /// The state of the search for failed threads in the output of each node's server.
+    thread_parsers: BTreeMap<usize, ThreadFailureParser>,
+    /// The failures of threads that have not been handled yet, each with its node.
+    thread_failures: Vec<(usize, ThreadFailure)>,
     /// The time and the text of each machine's latest log line about a read-only file system.
     read_only_errors: BTreeMap<usize, (u64, String)>,
     /// For each node, the last time at which it logged the error of a system call that a step made fail.
@@ -142,6 +146,19 @@ impl Logs {
         Ok(())
     }
 
+    /// Looks for a failed thread in a line of a node's server. The output of tests and commands must not get here,
+    /// because a test may expect a panic.
+    pub fn scan_server_line(&mut self, node: usize, line: &str) {
+        if let Some(failure) = self.thread_parsers.entry(node).or_default().push_line(line) {
+            self.thread_failures.push((node, failure));
+        }
+    }
+
+    /// Returns the failures of servers' threads since the last call, each with its node.
+    pub fn take_thread_failures(&mut self) -> Vec<(usize, ThreadFailure)> {
+        std::mem::take(&mut self.thread_failures)
+    }
+
     /// Stops the run without a verdict if all logs together exceed the `log-space` limit. `pending_bytes` is further
     /// output of the machine `host` that is not part of its log, such as an incomplete line.
     pub fn check_space(&self, core: &Core<'_>, host: usize, pending_bytes: usize) -> Result<(), Stop> {
@@ -175,6 +192,7 @@ impl Logs {
     /// the next exit or crash.
     pub fn reset_tail(&mut self, node: usize) {
         self.tails.remove(&node);
+        self.thread_parsers.remove(&node);
         self.crash_reports.remove(&node);
         self.read_only_errors.remove(&node);
     }
@@ -292,6 +310,7 @@ impl Logs {
 
         let now_ns = core.cluster.now_ns();
         for line in &lines {
+            self.scan_server_line(node, line);
             self.add_line(core, node, line, now_ns)?;
         }
         Ok(())

@@ -8,6 +8,7 @@
 //! | `termination` | handles each way in which a server can exit or crash, and decides what happens next |
 //! | `excuses` | decides whether an injected error or a watchdog explains an exit |
 //! | `crashes` | describes exits and crashes, and records them now or later |
+//! | `threads` | handles the panics and uncaught exceptions that a server survives |
 //! | `allowed_exits` | counts the exits that the `restart` key allows, and recognises repeated jobs |
 //! | `not_ready` | the reasons why a server cannot be used yet |
 
@@ -16,6 +17,7 @@ mod crashes;
 mod excuses;
 mod not_ready;
 mod termination;
+mod threads;
 
 use std::{collections::BTreeSet, process::ExitStatus};
 
@@ -32,6 +34,7 @@ use machine::{
 use self::{
     allowed_exits::AllowedExits,
     crashes::{LateCrash, Termination},
+    threads::ThreadPanic,
 };
 pub use self::{
     excuses::ExitDuringHold,
@@ -77,6 +80,8 @@ pub struct Servers {
     ready_kinds: BTreeSet<String>,
     /// The first crash that a server survived or restarted from. It is reported only at the end of the run.
     late_crash: Option<LateCrash>,
+    /// The panic of a thread that fails the run at its end, if nothing else does.
+    thread_panic: Option<ThreadPanic>,
     /// The function in which a server crashed, if that crash fails the run.
     crashed_in: Option<String>,
     /// The exits that are tolerated while a `hold` step suspends a thread for long, because a control run showed that
@@ -128,6 +133,8 @@ struct Server {
     early_crash: Option<Termination>,
     /// Whether the server counted as ready before `early_crash`.
     was_ready_before_crash: bool,
+    /// The node's start count when a panic of one of its threads was last excused or accepted as known.
+    tolerated_panic_start: Option<u32>,
     /// The exits that the node's `restart` key allowed.
     allowed_exits: AllowedExits,
     /// The part of the fingerprint that identifies the server's latest failure.
@@ -156,6 +163,7 @@ impl Servers {
             by_node: (0..node_count).map(|_| Server::default()).collect(),
             ready_kinds: BTreeSet::new(),
             late_crash: None,
+            thread_panic: None,
             crashed_in: None,
             watchdog_sites: Vec::new(),
             exit_during_hold: None,

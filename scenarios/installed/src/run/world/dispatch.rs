@@ -83,6 +83,7 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     // React to servers that crashed, exited or became ready.
     let (servers, mut context) = world.servers_with_context();
     servers.poll_crash_reports(&mut context);
+    servers.poll_thread_failures(&mut context);
     servers.poll_background_processes(&mut context)?;
     world.faults.end_stale_holds(&mut world.core, |node| world.servers.is_running(node));
     for node in world.core.machines.nodes() {
@@ -238,7 +239,11 @@ fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text:
             Owner::Client(ClientId { workload, .. }) | Owner::Workload(workload) => {
                 world.workload(workload).on_output_line(world, &OutputLine { program, line, at_ns, is_calm })?
             }
-            Owner::Server(_) | Owner::Harness => false,
+            Owner::Server(node) => {
+                world.logs.scan_server_line(node, line);
+                false
+            }
+            Owner::Harness => false,
         };
         if !is_consumed {
             world.logs.add_line(&mut world.core, host, line, at_ns)?;

@@ -167,7 +167,8 @@ impl Servers {
         if is_first_violation {
             self.crashed_in = function;
         }
-        core.record(node, at_ns, Body::Node(Fact::Ended { how: Text::from(message), site, status, missing_file }));
+        let fact = Fact::Ended { how: Text::from(message), site, status, missing_file, is_thread: false };
+        core.record(node, at_ns, Body::Node(fact));
     }
 
     /// Returns the function in which a server crashed, if that crash is the run's first violation.

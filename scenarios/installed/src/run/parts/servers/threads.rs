@@ -1,0 +1,97 @@
+//! Handles the panics and uncaught exceptions that end only one thread or task of a server.
+//!
+//! A Rust panic fails the run at its end, unless it would be excused as an exit. Other runtimes use exceptions for
+//! ordinary errors too, so the summary only quotes those. Neither adds an event before the end, so traces stay.
+
+use harness::{
+    Body,
+    system::{always_accepts, may_accept},
+};
+
+use super::{ExitContext, Servers, excuses::ExitManner};
+use crate::{
+    check::PROGRAMS_GO_ON,
+    facts::{Fact, ProcessStatus, excuse::Excused, frozen},
+    log_tail::{self, ThreadFailure},
+    run::{core::Core, parts::calls},
+    spec::terms::Notice,
+};
+
+/// The errors with which locks, channels, join handles and tokio tell a thread that another one is gone.
+const FOLLOW_UP_ERRORS: [&str; 9] = [
+    "PoisonError",
+    "SendError",
+    "RecvError",
+    "JoinError",
+    "Disconnected",
+    "Any { .. }",
+    "channel closed",
+    "a scoped thread panicked",
+    "is being shutdown",
+];
+
+/// A panic that a server survived, and that nothing excuses.
+pub struct ThreadPanic {
+    node: usize,
+    at_ns: u64,
+    /// The event for the checkers.
+    fact: Fact,
+    /// Whether a `known` entry with a `when` clause matches it. Such a panic must not hide a new one.
+    may_be_known: bool,
+}
+
+impl Servers {
+    /// Handles the failures of threads that the servers have logged since the last call.
+    pub fn poll_thread_failures(&mut self, context: &mut ExitContext<'_, '_>) {
+        for (node, failure) in context.logs.take_thread_failures() {
+            match failure {
+                ThreadFailure::Exception(line) => context.core.record_notice(Notice::ThreadException, node, &line),
+                ThreadFailure::Panic { message, .. } if self.is_panic_excused(context, node, &message) => {
+                    self.by_node[node].tolerated_panic_start = Some(context.core.start_count(node));
+                    context.core.record_notice(Notice::ExcusedPanic, node, &message);
+                }
+                ThreadFailure::Panic { location, message } => self.defer_panic(context.core, node, &location, &message),
+            }
+        }
+    }
+
+    /// Whether a thread only gave up: after an injected error or damage, because a peer is unreachable, or because
+    /// another thread is gone for an accepted reason.
+    fn is_panic_excused(&self, context: &mut ExitContext<'_, '_>, node: usize, message: &str) -> bool {
+        let may_lack_thread =
+            !self.is_up(node) || self.by_node[node].tolerated_panic_start == Some(context.core.start_count(node));
+        let is_follow_up = may_lack_thread && FOLLOW_UP_ERRORS.iter().any(|error| message.contains(error));
+        let has_lost_peer = log_tail::names_network_error(message) && !calls::reports_unintended_crash(message);
+        let is_damaged = context.core.is_excused(node, Excused::Silence);
+        is_follow_up
+            || has_lost_peer
+            || is_damaged
+            || self.injected_cause(context, node, ExitManner::Crash, message).is_some()
+    }
+
+    /// Stores the first panic for the end of the run. A panic that `known` accepts in every run is only counted.
+    fn defer_panic(&mut self, core: &mut Core<'_>, node: usize, location: &str, message: &str) {
+        // The line and the directory change with unrelated edits, and with the version of a dependency.
+        let file = location.rsplit('/').next().and_then(|name| name.split(':').next()).unwrap_or_default();
+        let file = log_tail::display_line(file);
+        let site = format!("{}: {file}{}", core.machine_kind(node), log_tail::fingerprint_clauses(message));
+        let fingerprint = format!("{PROGRAMS_GO_ON}/{}/{site}", frozen::THREAD_PANICKED);
+
+        let may_be_known = may_accept(&core.system.known, &fingerprint);
+        if always_accepts(&core.system.known, &fingerprint) {
+            self.by_node[node].tolerated_panic_start = Some(core.start_count(node));
+            core.record_known_failure(fingerprint);
+        } else if self.thread_panic.as_ref().is_none_or(|stored| stored.may_be_known && !may_be_known) {
+            let how = log_tail::display_line(&format!("a thread panicked at {location}: {message}")).into();
+            let fact = Fact::Ended { how, site, status: ProcessStatus::default(), missing_file: None, is_thread: true };
+            self.thread_panic = Some(ThreadPanic { node, at_ns: core.now_ns(), fact, may_be_known });
+        }
+    }
+
+    /// Records the stored panic, if any, with its original time.
+    pub fn report_thread_panic(&mut self, core: &mut Core<'_>) {
+        if let Some(ThreadPanic { node, at_ns, fact, .. }) = self.thread_panic.take() {
+            core.record(node, at_ns, Body::Node(fact));
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Tests the panics and uncaught exceptions that end only one thread of a server.
+
+use crate::{
+    folder::{Folder, SERVER},
+    outcome::{
+        Outcome,
+        Sign::{self, CauseEnds, Fingerprint, Is, Passed},
+        expect,
+    },
+};
+
+const KILL: &str = "{ at = '1s', do = 'kill', node = 'db', down = '10ms' }";
+
+fn panic_with(message: &str) -> String {
+    format!("\nthread 'worker' (7) panicked at src/log.rs:3:5:\n{message}\n")
+}
+
+/// Replays a server that runs `before`, prints `report`, and stays up. A restart prints nothing.
+fn replay(before: &str, report: &str, known: &str, steps: &str) -> Outcome {
+    let folder = Folder::new("");
+    folder.write("report", report);
+    let server = format!("[ -e old ] || {{ touch old; {before}; cat /here/report; }}; exec sleep 1000");
+    let run = format!("[run]\ntime = '2s'\nrecovery = '3s'\nknown = [{known}]");
+    folder.replay(&format!("[node.db]\ncommand = '{server}'\nready = 'true'\n{run}"), steps)
+}
+
+fn notice(message: &str) -> Sign<'_> {
+    Is("/plans/0/runs/0/evidence/notices/0/term/2", message)
+}
+
+#[test]
+fn a_survived_panic_fails_unless_it_is_known() {
+    let report = panic_with("index 7 is ahead");
+    for report in [&report, "thread 'main' panicked at 'index 8 is ahead', src/log.rs:3:5\n"] {
+        let fingerprint = Fingerprint("programs-go-on/panicked/db: log.rs: index is ahead");
+        expect(replay("true", report, "", KILL), 1, &[fingerprint]);
+    }
+    expect(replay("true", &report, "'is ahead'", KILL), 0, &[Passed(1)]);
+    let multiline = "thread 'a' panicked at 'terms differ\n  left: 1', src/log.rs:3:5\n";
+    expect(replay("true", multiline, "", KILL), 1, &[CauseEnds("terms differ")]);
+    for known in ["'is ahead'", "'is ahead when kill'"] {
+        expect(replay("true", &(report.clone() + &panic_with("no term")), known, KILL), 1, &[CauseEnds("no term")]);
+    }
+}
+
+#[test]
+fn a_thread_may_give_up_on_an_injected_error_or_a_lost_peer() {
+    let writes = "while echo a > file; do sleep 0.1; done; sleep 2";
+    let step = "{ on = { fact = 'calls', call = 'open', of = 'file' }, within = '1s', do = 'failed-call' }";
+    let message = "cannot save: No space left on device";
+    let report = panic_with(message) + &panic_with("lock: PoisonError { .. }");
+    expect(replay(writes, &report, "", step), 0, &[notice(message)]);
+    expect(replay("true", &report, "", KILL), 1, &[CauseEnds(message)]);
+    expect(replay(writes, &(report + &panic_with("no term")), "", step), 1, &[CauseEnds("no term")]);
+    expect(replay("true", &panic_with("Broken pipe"), "", KILL), 0, &[notice("Broken pipe")]);
+}
+
+#[test]
+fn the_summary_quotes_exceptions_in_other_runtimes() {
+    let python =
+        "Exception in thread a:\nTraceback (most recent call last):\n  File \"a\", line 9, in b\nKeyError: k\n";
+    let java = "Exception in thread \"sync\" java.lang.Error\n";
+    for (report, message) in [(python, "KeyError: k"), (java, java.trim())] {
+        expect(replay("true", report, "", KILL), 0, &[notice(message)]);
+    }
+}
+
+#[test]
+fn a_test_may_expect_a_panic() {
+    let folder = Folder::new("");
+    folder.write("report", &panic_with("as expected"));
+    folder.expect("[test]\ncommand = 'cat report'", "", 0, Passed(1));
+    folder.expect(&format!("{SERVER}[test]\ncommand = 'cat report; ./keeper set db a b'"), "", 0, Passed(1));
+}
