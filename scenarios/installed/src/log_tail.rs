@@ -362,6 +362,19 @@ pub fn fingerprint_clauses(lines: &str) -> String {
     clauses + &file_clause(lines)
 }
 
+/// Returns a fingerprint clause such as `: message "torn record"` for the first quoted text in `lines` that has several
+/// stable words, or else an empty string. A single word is usually a key or a name, which varies between runs.
+pub fn message_clause(lines: &str) -> String {
+    for line in lines.lines().map(log_message) {
+        // Text in nested quotes is a value within the message.
+        let line: String = line.split("\\\"").step_by(2).collect();
+        if let Some(message) = line.split('"').skip(1).step_by(2).map(stable_cause).find(|text| text.contains(' ')) {
+            return format!(": message \"{message}\"");
+        }
+    }
+    String::new()
+}
+
 /// Converts a log line to text for a fingerprint: its stable words, followed by the names of the files that it
 /// mentions.
 pub fn cause_with_files(line: &str) -> String {

@@ -96,6 +96,11 @@ pub fn has_partial_retries(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL
 }
 
+/// Whether the fingerprint of an exit or an alarm ends with the message that its log line has in quotes.
+pub fn keeps_quoted_messages(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_6_0_KERNEL
+}
+
 /// Whether a Python fork server imports the codec for hostnames in advance.
 pub fn preloads_hostname_codec(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL

@@ -211,3 +211,18 @@ fn a_fingerprint_ends_with_the_real_error_and_its_file() {
         folder.expect(&system, KILL, 1, CauseEnds(wanted));
     }
 }
+
+#[test]
+fn a_fingerprint_keeps_a_quoted_message_and_older_entries_still_match() {
+    let replay = |folder: Folder, known: &str| {
+        folder.write("report", "Error: InvalidData(\"record 7 is torn\")");
+        let system = script(&folder, "never", "[ $START = 1 ] && exec sleep 1000; cat /here/report; exit 1");
+        folder.replay(&format!("{system}known = ['{known}']"), KILL)
+    };
+    let released = "exit: Error: InvalidData(\"…\")";
+    expect(replay(Folder::new("").on_kernel(3), "other"), 1, &[CauseEnds(released)]);
+    for (clause, is_known) in [("", true), (": message \"record is torn\"", true), (": message \"no entry\"", false)] {
+        let found = replay(Folder::new(""), &format!("{released}{clause}"));
+        assert_eq!(found.run()["known"], is_known, "{found}");
+    }
+}

@@ -8,7 +8,7 @@ use crate::{
     log_tail::{file_clause, fingerprint_clauses, stable_cause},
     run::{
         core::Stop,
-        parts::{disks::PreparedDisks, missing_files},
+        parts::{disks::PreparedDisks, logs::message_clause, missing_files},
         world::{World, workload::Stage},
     },
     spec::terms::CoverageGap,
@@ -102,7 +102,9 @@ pub fn report_no_recovery<T>(
     // `site` becomes part of the fingerprint. If the server has exited, its log tail tells this failure apart from
     // others.
     let site_details = match world.logs().last_error_line(node) {
-        Some(log_tail) if !world.servers().is_running(node) => fingerprint_clauses(&log_tail),
+        Some(log_tail) if !world.servers().is_running(node) => {
+            fingerprint_clauses(&log_tail) + &message_clause(world.core(), &log_tail)
+        }
         _ => file_clause(&frozen.reason),
     };
     let site = format!("{}: {}{site_details}", world.core().machine_kind(node), stable_cause(&frozen.reason));

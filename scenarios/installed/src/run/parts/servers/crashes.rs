@@ -16,7 +16,7 @@ use crate::{
     log_tail::{self, CrashReport},
     run::{
         core::Core,
-        parts::{missing_files, programs::Programs},
+        parts::{logs::message_clause, missing_files, programs::Programs},
     },
     spec::{settings::Restart, terms::Notice},
 };
@@ -62,9 +62,10 @@ impl Termination {
     /// the explanation from its log.
     pub fn new(core: &Core<'_>, node: usize, headline: &str, frozen_headline: &str, reason: Option<&str>) -> Self {
         let site = format!(
-            "{}: {frozen_headline}{}",
+            "{}: {frozen_headline}{}{}",
             core.machine_kind(node),
-            log_tail::fingerprint_clauses(reason.unwrap_or_default())
+            log_tail::fingerprint_clauses(reason.unwrap_or_default()),
+            message_clause(core, reason.unwrap_or_default())
         );
         let summary = match reason {
             Some(reason) => format!("{headline}: {}", log_tail::display_line(reason)),

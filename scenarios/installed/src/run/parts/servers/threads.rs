@@ -75,6 +75,7 @@ impl Servers {
         let file = location.rsplit('/').next().and_then(|name| name.split(':').next()).unwrap_or_default();
         let file = log_tail::display_line(file);
         let site = format!("{}: {file}{}", core.machine_kind(node), log_tail::fingerprint_clauses(message));
+        let site = site + &log_tail::message_clause(message);
         let fingerprint = format!("{PROGRAMS_GO_ON}/{}/{site}", frozen::THREAD_PANICKED);
 
         let may_be_known = may_accept(&core.system.known, &fingerprint);

@@ -19,6 +19,9 @@ const WHOLE_TEST_PREFIXES: [&str; 3] = ["exit: ", "signal: ", "timeout: "];
 /// written for that release may still use it.
 const OLD_HANG_SITE: &str = "timeout";
 
+/// Starts the last clause of a fingerprint, which quotes an error's message. Plans up to release 0.6.0 record none.
+const MESSAGE_CLAUSE_START: &str = ": message \"";
+
 /// The part of a `known` entry that is compared with a failure's fingerprint.
 #[derive(Clone, Debug)]
 pub enum Pattern {
@@ -28,7 +31,7 @@ pub enum Pattern {
     /// nested under that name: the parameters and subtests of a test, or the tests in a file or class. `*` stands for
     /// any text.
     TestCase(String),
-    /// Matches only this fingerprint.
+    /// Matches only this fingerprint, with or without a final clause that quotes a message.
     Exact(String),
 }
 
@@ -65,7 +68,10 @@ impl Pattern {
     /// Returns how closely the pattern matches a fingerprint, or `None` if it does not match.
     pub fn match_fingerprint(&self, fingerprint: &str, rules: Rules) -> Option<Match> {
         let pattern = match self {
-            Self::Exact(expected) => return (expected == fingerprint).then_some(Match::Proper),
+            Self::Exact(expected) => {
+                let rest = fingerprint.strip_prefix(expected.as_str())?;
+                return (rest.is_empty() || rest.starts_with(MESSAGE_CLAUSE_START)).then_some(Match::Proper);
+            }
             Self::Substring(pattern) | Self::TestCase(pattern) => pattern,
         };
         let matches_substring = |form: &String| wildcard::find(pattern, form).is_some();

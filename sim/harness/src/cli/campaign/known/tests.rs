@@ -45,6 +45,7 @@ fn entries_for_a_whole_fingerprint_or_a_class_match_nothing_else() {
         |cause: &[&str]| KnownEntry::exact("a/late", cause.iter().map(|ingredient| (*ingredient).to_owned()).collect());
     assert!(accepts(exact(&[]), Class::Liveness, "a/late") && accepts(exact(&["lose"]), Class::Liveness, "a/late"));
     assert!(!accepts(exact(&[]), Class::Liveness, "a/later") && !accepts(exact(&["wipe"]), Class::Liveness, "a/late"));
+    assert!(accepts(exact(&[]), Class::Liveness, "a/late: message \"no leader\""));
     assert!(accepts(KnownEntry::class(Class::Liveness), Class::Liveness, "a/late"));
     assert!(!accepts(KnownEntry::class(Class::Liveness), Class::Safety, "a/late"));
     assert_eq!(unused_entries(&[exact(&[]), KnownEntry::class(Class::Crash)], &BTreeMap::new()), ["a/late"]);
