@@ -112,6 +112,11 @@ pub fn tests_admin_commands(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL
 }
 
+/// Whether the `jobs` workload waits for late duplicates even in a run without faults.
+pub fn always_awaits_repeated_jobs(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_6_0_KERNEL
+}
+
 /// Whether a node's `once` command, which prepares its initial disk, runs with its clock at the system file's `date`.
 /// Up to release 0.5.0, it did so only in an image.
 pub fn once_has_date(plan_knobs: &Knobs) -> bool {

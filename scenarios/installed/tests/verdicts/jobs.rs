@@ -3,7 +3,7 @@
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{All, Checked, Fingerprint, Not, Quotes, Says},
+        Sign::{All, Checked, Fingerprint, Not, Quotes, Says, WithoutFaults},
         expect,
     },
     wording,
@@ -58,4 +58,13 @@ fn a_control_tells_a_late_job_from_a_lost_one() {
         };
         expect(folder.run(&["replay", "plan.toml"]), 1, &[Says(wording::WAITED), Says(wording::WORKER_LOGS), verdict]);
     }
+}
+
+#[test]
+fn a_run_without_faults_waits_for_a_late_duplicate_too() {
+    let system = SYSTEM.replace("sh /here/worker", "(sleep 9; /here/keeper add results 1) & sh /here/worker");
+    let system = system.replace("recovery = '4s'", "recovery = '10s'");
+    with_worker("true").expect(&system, "", 1, Fingerprint("jobs/doubled"));
+    let pause = "{ at = '1s', do = 'pause', node = 'queue', for = '1ms' }";
+    expect(with_worker("true").on_kernel(3).blame(&system, pause), 1, &[WithoutFaults("fails-alike")]);
 }

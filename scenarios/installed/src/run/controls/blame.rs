@@ -97,6 +97,7 @@ fn admin_only_plan(plan: &Plan<Installed>, name: &str, node: Option<&String>, se
 ///
 /// Admin steps, upgrades, checks and steps that control the workload stay. A fault that comes before one of them is
 /// replaced by a `mark` step, which does nothing, so that later steps keep their numbers and can still refer to it.
+/// Later faults with a fixed time become marks too, so that the run does not end before a failure that only needs time.
 pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
     if plan.setup.standalone_test().is_some() {
@@ -107,7 +108,14 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     }
 
     let length = plan.steps.iter().rposition(stays_without_faults).map_or(0, |last| last + 1);
-    plan.steps.truncate(length);
+    let later_steps = plan.steps.split_off(length);
+    if plan.setup.has_servers() && !later_steps.is_empty() {
+        plan.steps.extend(later_steps.into_iter().filter(|step| matches!(step.when, When::At(_))));
+        // A mark also makes the final checks wait as they do after a fault.
+        if plan.steps.len() == length {
+            plan.steps.push(Step { when: When::At(Nanos::ZERO), action: Action::Mark {} });
+        }
+    }
     for step in &mut plan.steps {
         if !stays_without_faults(step) && step.action.step_kind() != StepKind::Await {
             step.action = Action::Mark {};

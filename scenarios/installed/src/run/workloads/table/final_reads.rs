@@ -26,7 +26,7 @@ use crate::{
         },
         world::World,
     },
-    spec::{terms::CoverageGap, workloads::Function},
+    spec::{kernel, steps::Action, terms::CoverageGap, workloads::Function},
 };
 
 /// The reason why the write or the reads after the last fault did not work.
@@ -98,7 +98,7 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
     // a job that was done just before a fault may be done again. So wait, and look once more.
     let must_watch_for_redelivery = table.kind == Kind::Queue && table.guarantees.is_once;
     let must_watch_for_repeated_jobs =
-        table.kind == Kind::Jobs && world.faults().any_injected() && !pool(world).are_final_reads_incomplete();
+        table.kind == Kind::Jobs && awaits_repeated_jobs(world) && !pool(world).are_final_reads_incomplete();
     if must_watch_for_redelivery || must_watch_for_repeated_jobs {
         kill_all_workers(world);
         world.run_for(world.system().limits.recovery)?;
@@ -118,6 +118,15 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
         return Err(Stop::Violated);
     }
     Ok(inconclusive_reason(table.kind, &report))
+}
+
+/// Whether the run waits for jobs that are done again. An older plan does so only after a fault, or if it has a `mark`
+/// step, which takes the place of a fault in a control run.
+fn awaits_repeated_jobs(world: &World<'_>) -> bool {
+    let plan = world.plan();
+    kernel::always_awaits_repeated_jobs(&plan.knobs)
+        || world.faults().any_injected()
+        || plan.steps.iter().any(|step| matches!(step.action, Action::Mark {}))
 }
 
 /// Returns why a history without anomalies still does not count as a pass, or `None` if it does count. Either none of
