@@ -30,6 +30,9 @@ const STANDSTILL_RATIO: u32 = 1000;
 /// The length of the clock ticks in which `/proc/PID/stat` counts CPU time.
 const TICK_MS: u64 = 10;
 
+/// The name under which messages show Reenact's own processes.
+const OWN_NAME: &str = "reenact";
+
 /// Prints a progress line every few seconds of a run, and notices when programs compute while simulated time stands
 /// still.
 #[derive(Default)]
@@ -109,16 +112,17 @@ impl ProgressReporter {
         self.standstill.get()
     }
 
-    /// Finds the simulated process that used the most CPU time since the last call, including the time of the children
-    /// that it reaped. Returns that time, and a description such as "`etcd` on `db-1`". Returns `None` if no such
-    /// process is found.
+    /// Returns the most CPU time that a simulated process and its reaped children used since the last call. Also
+    /// describes the program whose processes used the most together, as in "`etcd` on `db-1`". Returns `None` if there
+    /// is no simulated process.
     fn busiest_process(&self) -> Option<(Duration, String)> {
         let pid_namespace = |proc_dir: &Path| fs::read_link(proc_dir.join("ns/pid")).ok();
         let harness_pid = fs::read_link(Path::new(REAL_PROC).join("self")).ok()?;
         let run_namespace = pid_namespace(&Path::new(REAL_PROC).join(&harness_pid))?;
 
         let mut last_cpu_times = self.last_cpu_times.borrow_mut();
-        let mut busiest = None;
+        let mut processes = Vec::new();
+        let mut time_by_name = BTreeMap::<String, Duration>::new();
         for entry in fs::read_dir(REAL_PROC).ok()?.flatten() {
             let pid = entry.file_name().to_string_lossy().into_owned();
             let proc_dir = entry.path();
@@ -132,12 +136,17 @@ impl ProgressReporter {
             let Some((name, [process_time, children_time])) = cpu_times(&proc_dir) else { continue };
             let total = process_time + children_time;
             let last_total = last_cpu_times.insert(pid, total).unwrap_or_default();
-            busiest = busiest.max(Some((total.saturating_sub(last_total), name, proc_dir)));
+            let recent_time = total.saturating_sub(last_total);
+            *time_by_name.entry(name.clone()).or_default() += recent_time;
+            processes.push((recent_time, name, proc_dir));
         }
 
-        let (cpu_time, name, proc_dir) = busiest?;
+        let cpu_time = processes.iter().map(|(time, ..)| *time).max()?;
+        let (_, name, proc_dir) = processes.iter().max_by_key(|(time, name, _)| (time_by_name[name], *time))?;
+        // Reenact's own process on a machine starts the user's commands, and is charged for those that have exited.
+        let program = if name == OWN_NAME { "a series of your commands".to_owned() } else { format!("`{name}`") };
         let hostname = fs::read_to_string(proc_dir.join("root/etc/hostname")).unwrap_or_default();
-        Some((cpu_time, format!("`{name}` on `{}`", hostname.trim())))
+        Some((cpu_time, format!("{program} on `{}`", hostname.trim())))
     }
 }
 
@@ -158,7 +167,7 @@ pub fn cpu_times(proc_dir: &Path) -> Option<(String, [Duration; 2])> {
 
     let name = match &stat[name_start..name_end] {
         // Machines see Reenact's own executable as `/machine/program`.
-        "program" => "reenact",
+        "program" => OWN_NAME,
         name => name,
     };
     let times = [user + system, children_user + children_system].map(|ticks| Duration::from_millis(TICK_MS * ticks));
