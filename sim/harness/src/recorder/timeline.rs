@@ -183,7 +183,8 @@ impl<S: System> Timeline<S> {
             entries.iter().enumerate().filter_map(|(position, (_, entry))| entry.to_process_event(position)).collect();
         let describe_at = |position: usize| self.describe(&entries[position].1, state);
         let began_ns = self.began_ns.unwrap_or_default();
-        let crashes = CrashAnalysis::new(&process_events, record.violation.node, began_ns, &describe_at);
+        let crashes =
+            CrashAnalysis::new(&process_events, record.violation.node, S::NEEDS_SYSTEM_FILE, began_ns, &describe_at);
 
         let before_first_error = &entries[..crashes.first_error.unwrap_or(entries.len())];
         let last_fault = before_first_error.iter().rposition(|(_, entry)| entry.is_effective_fault(effects));

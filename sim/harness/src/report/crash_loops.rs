@@ -95,11 +95,15 @@ impl CrashAnalysis {
     /// `failed_node` is the process that the violation is about. If it kept exiting and never recovered, the first
     /// error is the first of those exits. Otherwise the first error is the earliest error exit of any process.
     ///
+    /// `exits_are_checked` says that the checkers report every exit that they do not excuse. The first error is then
+    /// only the exit that ended the run, or the beginning of a crash loop that lasted until its end.
+    ///
     /// `began_ns` is when the plan's steps began. `describe` returns the description of the event at a position,
     /// without its process name.
     pub fn new(
         events: &[ProcessEvent],
         failed_node: Option<NodeId>,
+        exits_are_checked: bool,
         began_ns: u64,
         describe: &dyn Fn(usize) -> String,
     ) -> Self {
@@ -123,6 +127,17 @@ impl CrashAnalysis {
                 analysis.collapse(&crash_loop[1..], began_ns);
             }
 
+            if exits_are_checked {
+                let series = final_equal_exits(&incarnations);
+                let Some(Some(first)) = series.first() else { continue };
+                let is_loop = series.len() > 1;
+                if failed_node == Some(*node) && (is_loop || matches!(incarnations.last(), Some(Some(_)))) {
+                    unrecovered_exit = Some(first.exit_position);
+                } else if is_loop && first.is_error {
+                    error_exits.push(first.exit_position);
+                }
+                continue;
+            }
             if failed_node == Some(*node) {
                 unrecovered_exit = first_unrecovered_exit(&incarnations);
             }
@@ -194,6 +209,15 @@ fn exited_the_same_way(one: &Option<ExitedIncarnation<'_>>, next: &Option<Exited
     matches!((one, next), (Some(one), Some(next)) if one.exit_signature == next.exit_signature)
 }
 
+/// Returns the last series of incarnations that exited the same way, ignoring one that may still be running.
+fn final_equal_exits<'i, 'e>(incarnations: &'i [Option<ExitedIncarnation<'e>>]) -> &'i [Option<ExitedIncarnation<'e>>] {
+    let finished = match incarnations {
+        [earlier @ .., None] => earlier,
+        _ => incarnations,
+    };
+    finished.chunk_by(exited_the_same_way).next_back().unwrap_or_default()
+}
+
 /// Returns the position of the exit from which a process never recovered: the first in the unbroken series of exits at
 /// the end of `incarnations`. There is one item for each start of the process, which is `None` if the process then did
 /// not exit by itself.
@@ -228,7 +252,8 @@ mod tests {
         let describe = |position: usize| events[position].1.to_owned();
         let failed_node = Some(0);
         let began_ns = 0;
-        let analysis = CrashAnalysis::new(&process_events, failed_node, began_ns, &describe);
+        let exits_are_checked = false;
+        let analysis = CrashAnalysis::new(&process_events, failed_node, exits_are_checked, began_ns, &describe);
         let line = |position| match analysis.edits.get(&position) {
             Some(Edit::Hide) => None,
             Some(Edit::Replace(text)) => Some(text.clone()),

@@ -150,7 +150,7 @@ fn analyze_crashes<S: System>(
 
     let failed_node = violation.and_then(|record| record.violation.node);
     let describe = |position| describe_entry(recording, position, state);
-    CrashAnalysis::new(&server_events, failed_node, recording.began_ns, &describe)
+    CrashAnalysis::new(&server_events, failed_node, S::NEEDS_SYSTEM_FILE, recording.began_ns, &describe)
 }
 
 /// Converts the selected entries of a recording to [`Moment`]s, the rows of a report's timeline.
