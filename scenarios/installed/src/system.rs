@@ -143,6 +143,10 @@ impl System for Installed {
         omitted_steps(&[])
     }
 
+    fn identifies_cause(fact: &str, field: &str) -> bool {
+        explain::cause::identifies_file_operation(fact, field)
+    }
+
     fn timeline_facts() -> &'static [&'static str] {
         &[
             "silent",

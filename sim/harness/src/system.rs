@@ -139,6 +139,14 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         None
     }
 
+    /// Whether shrinking must keep this field in the condition of a step that waits for `fact`, because it tells one
+    /// bug from another.
+    #[doc(hidden)]
+    fn identifies_cause(fact: &str, field: &str) -> bool {
+        let _ = (fact, field);
+        false
+    }
+
     /// Hashes a fact for the trace. The hash must not depend on memory addresses or on the build.
     fn fact_digest(fact: &Self::Fact) -> u64 {
         xxhash_rust::xxh3::xxh3_64(format!("{fact:?}").as_bytes())

@@ -51,7 +51,7 @@ pub(super) fn field_simplifications<S: System>(plan: &Plan<S>) -> Vec<Reduction<
         }
 
         if let When::On(on) = &step.when {
-            for field in on.fields.keys() {
+            for field in on.fields.keys().filter(|field| !S::identifies_cause(&on.fact, field)) {
                 let mut any_value = on.clone();
                 any_value.fields.remove(field);
                 propose(&format!("waits for any `{field}`"), Step { when: When::On(any_value), ..step.clone() });

@@ -14,7 +14,12 @@ use harness::{
 
 use crate::{
     run::used,
-    spec::{Installed, choices, steps::Action},
+    spec::{
+        Installed,
+        calls::{CALLS_FACT, SUBJECT_FIELD},
+        choices,
+        steps::Action,
+    },
     system::shrink::sweeps,
 };
 
@@ -37,6 +42,7 @@ pub fn possible_causes(plan: &Plan<Installed>, result: &RunResult) -> Vec<String
         let target_kind = if has_several_kinds { target.map(|node| node.kind.as_str()) } else { None };
         step_labels.extend(step_label(step, target_kind));
         event_labels.extend(event_label(step));
+        event_labels.extend(call_label(step));
     }
 
     let mut labels: Vec<String> = step_labels.into_iter().chain(event_labels).collect();
@@ -63,6 +69,24 @@ fn step_label(step: &Step<Action>, target_kind: Option<&str>) -> Option<String> 
         Some(target_kind) => format!("{} of {target_kind}", kind.as_str()),
         None => kind.as_str().to_owned(),
     })
+}
+
+/// Whether this field of a step's condition says which file, or which call on it, the step waits for. `shrink` keeps
+/// such fields, because a `known` entry without them would accept bugs in other files.
+pub fn identifies_file_operation(fact: &str, field: &str) -> bool {
+    field == "path" || fact == "file-renamed" || fact == CALLS_FACT
+}
+
+/// For a step that waits for a system call on a file, returns a label such as `at calls write meta.inf`. The label
+/// without the file applies too, because existing `known` entries use it.
+fn call_label(step: &Step<Action>) -> Option<String> {
+    let When::On(on) = &step.when else { return None };
+    let FactValue::Text(subject) = on.fields.get(SUBJECT_FIELD)? else { return None };
+    // The subject of other calls is a size or a port.
+    if on.fields.len() < 2 || !subject.contains(char::is_alphabetic) {
+        return None;
+    }
+    Some(format!("{} {}", event_label(step)?, subject.replace(',', "").trim()))
 }
 
 /// Returns the label that names the event that a step waits for as a possible cause of a failure, such as
