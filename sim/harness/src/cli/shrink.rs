@@ -56,6 +56,9 @@ const ANCHORING_TIME_DIVISOR: u32 = 5;
 /// The checker name in the placeholder verdict of a run that an interruption or the end of the budget stopped.
 const INTERRUPTED_CHECK: &str = "interrupted";
 
+/// The `Accept:` line after an unfinished search, whose remaining steps need not be the failure's cause.
+const UNFINISHED_ADVICE: &str = "Accept:    shrink the smaller plan to the end to get an entry for `known`\n";
+
 /// Arguments of `shrink`.
 #[derive(clap::Args)]
 #[command(after_help = AFTER_HELP)]
@@ -129,10 +132,12 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         called::word(&out)
     ));
     if plan.system.needs_system_file {
-        output::print(&known::accept_advice(
-            &result.verdict.fingerprint,
-            &smallest.possible_causes(result).unwrap_or_default(),
-        ));
+        let cause = smallest.possible_causes(result).unwrap_or_default();
+        if shrunk.is_done || cause.is_empty() {
+            output::print(&known::accept_advice(&result.verdict.fingerprint, &cause));
+        } else {
+            output::print(UNFINISHED_ADVICE);
+        }
     }
     Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
 }

@@ -387,7 +387,9 @@ fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u
 
     // The advice refers to the `known` key, which only system files have.
     if record.class.is_violation() && overview.system.needs_system_file {
+        let is_unfinished = record.shrunk.as_ref().is_some_and(|shrunk| !shrunk.is_done);
         let advice = match (&record.cause, &record.ingredients) {
+            (Some(cause), _) if is_unfinished && !cause.is_empty() => known::SHRINK_FIRST_ADVICE.to_owned(),
             (None, Some(ingredients)) if !ingredients.is_empty() => known::SHRINK_FIRST_ADVICE.to_owned(),
             (cause, _) => known::accept_advice(&record.fingerprint, cause.as_deref().unwrap_or_default()),
         };
