@@ -32,6 +32,7 @@ mod describe;
 mod explain;
 mod followed;
 mod image;
+mod lost_files;
 mod model;
 mod other;
 mod per_file;
@@ -44,6 +45,7 @@ pub use choose::{Item, Part, cut};
 pub use explain::{Found, Tree};
 pub use followed::{COMMITTED_AFTER, WRITTEN_AFTER};
 pub use image::{Contents, Image};
+pub use lost_files::FileLoss;
 pub use model::{DiskModel, Survivors};
 pub use other::{Losses, Lost, OtherLoss, OtherLosses, PowerLoss, Wanted};
 

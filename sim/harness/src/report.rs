@@ -13,6 +13,7 @@
 //! and how the event changes them.
 
 pub(crate) mod blame;
+pub(crate) mod cause;
 pub(crate) mod crash_loops;
 pub(crate) mod cycle;
 pub mod history;

@@ -97,6 +97,22 @@ pub struct Story {
     /// Whether the missing item, such as a job or a message, may only be late rather than lost, because other items in
     /// the run arrived late.
     pub may_be_late: bool,
+    /// The files that the likeliest faults damaged, and the new warnings in the logs, as lines of the report.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub damage: Vec<String>,
+    /// The zero-based index of the step that probably did the damage, if the run has direct evidence for one.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub damaging_step: Option<usize>,
+    /// The disk model and the plan's other choices, such as `disk = posix`.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub settings: Vec<String>,
+    /// The results of the extra runs that searched for the cause, as lines of the report. Commands fill this in.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub experiments: Vec<String>,
 }
 
 /// Data that a system attaches to a run's result for its own later use, such as the files that the run used. The

@@ -13,6 +13,8 @@ use crate::{
     record::{Inode, Operation},
 };
 
+#[doc(hidden)]
+pub use disks::FileLoss;
 pub use disks::{Contents, Disk, DiskModel, Image, Item, Part};
 
 /// A recorded operation, with the simulated time in nanoseconds at which it happened.
@@ -34,9 +36,18 @@ pub struct Loss {
     pub after: Disk,
     /// For each change that was not yet durable, whether it survived.
     pub kept: Vec<bool>,
+    /// The disk before the power loss.
+    before: Disk,
+    /// The changes that were not yet durable.
+    pending: Vec<Item>,
 }
 
 impl Loss {
+    /// Returns the path and the loss of each file that the power loss changed.
+    pub(crate) fn files(&self) -> Vec<(String, FileLoss)> {
+        self.before.lost_files(&self.pending, &self.kept, &self.after)
+    }
+
     /// The number of pending changes that did not survive.
     pub fn lost(&self) -> usize {
         self.kept.iter().filter(|kept| !**kept).count()
@@ -83,7 +94,7 @@ pub(crate) fn lose_power_with_override(
     if let Some(description) = description {
         description.describe(&disk, &pending, &kept);
     }
-    Loss { after: disk.after_loss(&pending, &kept), kept }
+    Loss { after: disk.after_loss(&pending, &kept), kept, before: disk, pending }
 }
 
 /// Applies `operations`, which are sorted by time, to `disk`, and updates the files' modification times.

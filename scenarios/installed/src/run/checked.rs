@@ -203,7 +203,7 @@ fn build_response(
     world.recorder().finish(stamp);
     let mut record = world.recorder().take_record();
     failures::add_machine_kind_and_step(world.core(), &mut record);
-    story::add_item_story(world.core(), &job.mask, &mut record);
+    story::add(world.core(), &job.mask, &mut record);
     record.run.operations += world.unrecorded_operations();
 
     let used_files = [used::files_used_by_run(world, job), listings.mounted].concat();

@@ -34,7 +34,7 @@ pub use self::{
     command_error::{CommandError, OutputTail, RoleError},
     error::RunError,
     io_error::{IoError, MachineFailure, WithPath},
-    journal::{JournalEntry, StepTiming},
+    journal::{FileChange, JournalEntry, StepTiming},
     no_effect::NoEffect,
     observer::Observer,
     phase::Phase,

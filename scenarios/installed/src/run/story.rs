@@ -6,11 +6,16 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `damage` | guesses which fault did the damage, for the first section of any failure's report |
+//! | `files`, `warnings` | find the files that a fault affected, and the new warnings in the logs |
 //! | `item` | finds the client operation that wrote the item, and the later reads |
 //! | `trail` | follows the item's bytes through messages, files and logs |
 
+mod damage;
+mod files;
 mod item;
 mod trail;
+mod warnings;
 
 use std::collections::BTreeSet;
 
@@ -77,10 +82,16 @@ enum Distance {
     Elsewhere,
 }
 
+/// Adds to `record` everything that the run itself shows about the cause of its failure, if it produces a report.
+pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
+    add_item_story(core, mask, record);
+    damage::add(core, mask, record);
+}
+
 /// Adds to `record` the report section that tells what happened to a lost or duplicated item, such as a key's value,
 /// and ranks the faults by how likely they caused that. It does nothing unless the run produces a report, and its first
 /// failure is about such an item. `mask` hides secrets in quoted log lines.
-pub fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut Record) {
+fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut Record) {
     let Some(story) = &mut record.story else { return };
     let Some(violation) = &record.run.violation else { return };
     let Some(failure) = record.failures.first() else { return };

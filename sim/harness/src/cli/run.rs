@@ -9,14 +9,16 @@
 //! |---|---|
 //! | `summary` | the combined results, and the exit status |
 //! | `cases` | the failing cases of a user's test suite, each with its seeds and its cause |
+//! | `experiments` | the extra runs that explain a failure |
 //! | `print` | prints the summary as text or JSON, and reports it to CI servers |
 
 mod cases;
+mod experiments;
 mod print;
 mod summary;
 
 use std::{
-    cell::LazyCell,
+    cell::{LazyCell, OnceCell},
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
     path::{Path, PathBuf},
@@ -343,7 +345,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
 
         let files = save::save_failure(&args.out, &plan, &done, &build);
         let history = done.history.take();
-        let failure = FailedRun { plan, done, files };
+        let failure = FailedRun { plan, done, files, experiments: OnceCell::new() };
         let fingerprint = &failure.done.result.verdict.fingerprint;
         // Installed programs are slow, and the report comes only after the last run. So announce a new failure now.
         if system.needs_system_file
@@ -373,7 +375,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     // Runs finish in any order, so only now do we know the first failure of each fingerprint.
     bar.set_message("running the failures without their faults");
     for FirstFailure { number, history } in first_failures.into_values() {
-        let FailedRun { plan, done, files } = results.failures.get_mut(&number).expect("it is one of the failures");
+        let FailedRun { plan, done, files, .. } = results.failures.get_mut(&number).expect("it is one of the failures");
         done.history = history;
         let single_round = campaign::round::run_failing_round(&pool, plan, done, &args.without_check)?;
         let is_replaced = single_round.is_some();
@@ -395,7 +397,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
 fn add_pages_of_known_failures(runner: &PlanRunner<'_>, results: &mut Results, out: &Path) -> std::io::Result<()> {
     let mut fingerprints = BTreeSet::new();
     let build = LazyCell::new(campaign::build_id);
-    for FailedRun { plan, done, files } in results.failures.values_mut() {
+    for FailedRun { plan, done, files, .. } in results.failures.values_mut() {
         if done.is_second_run_skipped && fingerprints.insert(done.result.verdict.fingerprint.clone()) {
             let job = Job { options: runner.options.clone(), ..Job::new(done.number, plan) };
             runner.pool.add_report(job, done)?;

@@ -24,8 +24,8 @@ impl RunResult {
         let Self { verdict, failures, evidence, last_events, timeline, stats, cases, story, written, .. } = self;
         let rewrite = |text: &mut String| *text = change(text);
 
-        if let Some(Story { timeline, subject, lines, .. }) = story.as_deref_mut() {
-            for line in timeline.iter_mut().chain(lines) {
+        if let Some(Story { timeline, subject, lines, damage, settings, experiments, .. }) = story.as_deref_mut() {
+            for line in timeline.iter_mut().chain(lines).chain(damage).chain(settings).chain(experiments) {
                 rewrite(line);
             }
             rewrite(subject);

@@ -311,6 +311,9 @@
     needle.setAttribute("x1", x);
     needle.setAttribute("x2", x);
     body.classList.toggle("at-end", rows[at].kind === "violation");
+    // The panel would only repeat the headline, so it stays hidden until the reader selects an event.
+    const isRedundant = rows[at].kind === "violation" && document.getElementById("cause") !== null;
+    side.style.visibility = isRedundant ? "hidden" : "";
     describe(rows[at]);
     if (marksAddress) {
       window.history.replaceState(null, "", `#${rows[at].address}`);

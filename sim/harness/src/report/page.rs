@@ -176,6 +176,7 @@ impl AnyPage<'_> {
     pub fn html(&self) -> String {
         let verdict = &self.result.verdict;
         let title = format!("{}: {}", verdict.class, self.plan.title());
+        let cause = super::cause::lines(self.result);
         let body = html! {
             header {
                 @if let Some(blame) = self.blame.filter(|blame| blame.fails_without_faults()) {
@@ -190,6 +191,7 @@ impl AnyPage<'_> {
                     (without_faults(blame))
                 }
                 (self.defect_notes())
+                @if !cause.is_empty() { pre #cause { @for line in &cause { (line) "\n" } } }
             }
             main {
                 section #diagram hidden aria-label="Diagram of the run" {}

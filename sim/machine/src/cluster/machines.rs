@@ -31,6 +31,8 @@ pub(super) struct Host {
     pub failed_call_ns: Option<u64>,
     pub file_names: FileNames,
     pub removals: RecentRemovals,
+    /// The time of each power loss, and the files that it changed. Only a run for a report fills this in.
+    pub lost_files: Vec<(u64, Vec<(String, disks::FileLoss)>)>,
 }
 
 impl Cluster {
@@ -47,6 +49,7 @@ impl Cluster {
             failed_call_ns: None,
             file_names: FileNames::default(),
             removals: RecentRemovals::default(),
+            lost_files: Vec::new(),
         });
         self.install_disk(host, Disk::new(0), &Remover::OtherDisk)?;
         self.wire.hosts = host + 1;

@@ -3,7 +3,7 @@
 use super::{Cluster, HostId, Remover, machines::Host};
 use crate::{
     MachineError,
-    disk::{self, DiskModel, Draw, Image},
+    disk::{self, DiskModel, Draw, FileLoss, Image},
     kernel::sources::Source,
     record::Operation,
 };
@@ -42,10 +42,34 @@ impl Cluster {
             disk::lose_power_with_override(disk.clone(), &operations, disk_time_ns, (model, draw), loss_override);
         let unsynced = loss.kept.len();
         let lost = loss.lost();
+        if self.wire.payloads.is_some() {
+            self.hosts[host as usize].lost_files.push((now_ns, loss.files()));
+        }
 
         let (shared_unsynced, shared_lost) = self.lose_power_on_shares(host, model)?;
         self.install_disk(host, loss.after, &Remover::PowerLoss)?;
         Ok((unsynced + shared_unsynced, lost + shared_lost))
+    }
+
+    /// Returns the files that a machine's power loss at `at_ns` changed, apart from those on shared volumes. They are
+    /// known only after [`Cluster::keep_payloads`].
+    #[doc(hidden)]
+    pub fn lost_files(&self, host: HostId, at_ns: u64) -> &[(String, FileLoss)] {
+        let loss = self.hosts[host as usize].lost_files.iter().find(|(loss_ns, _)| *loss_ns == at_ns);
+        loss.map_or(&[], |(_, files)| files)
+    }
+
+    /// Returns the path of the file that the latest operation on a machine's disk changed, if it changed one.
+    #[doc(hidden)]
+    pub fn last_changed_path(&self, host: HostId) -> Option<String> {
+        let Host { operations, file_names, .. } = &self.hosts[host as usize];
+        match &operations.last()?.1 {
+            Operation::Create { name, .. } | Operation::Remove { name, .. } | Operation::Rename { to: name, .. } => {
+                Some(file_names.name_path(name))
+            }
+            Operation::Write { inode, .. } | Operation::Length { inode, .. } => Some(file_names.inode_path(*inode)),
+            _ => None,
+        }
     }
 
     /// Returns the seed that picks which unsynced changes a machine's power loss discards. It depends on the caller's

@@ -38,10 +38,27 @@ pub struct JournalEntry {
     pub body: Body<Installed>,
 }
 
+/// The last change to a file on a step's machine before that step.
+pub struct LastFileChange {
+    pub at_ns: u64,
+    pub path: String,
+    pub change: FileChange,
+}
+
+/// The way in which a program changed a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum FileChange {
+    Created,
+    Written,
+    Truncated,
+    Renamed,
+    Removed,
+}
+
 /// Collects the events and times that explain a run's failure after the run is over.
 #[derive(Default)]
 pub struct Journal {
-    /// The client operations, log lines, checks and power losses so far. `None` unless the run produces a report.
+    /// The client operations, log lines, checks and file faults so far. `None` unless the run produces a report.
     entries: Option<Vec<JournalEntry>>,
     /// The number of events so far, including those that are not kept.
     event_count: u64,
@@ -51,6 +68,8 @@ pub struct Journal {
     healed: Option<Stamp>,
     /// For each step's position, the time and the event name of the last file operation on its machine before it.
     last_file_operations: BTreeMap<usize, (u64, &'static str)>,
+    /// For each step's position, the file that this operation changed. Empty unless the run produces a report.
+    last_file_changes: BTreeMap<usize, LastFileChange>,
 }
 
 impl Journal {
@@ -69,7 +88,8 @@ impl Journal {
         }
 
         let is_kept =
-            matches!(body, Body::Client(_) | Body::Node(Fact::Log { .. } | Fact::Checked {} | Fact::PowerLost { .. }));
+            matches!(body, Body::Client(_) | Body::Node(Fact::Log { .. } | Fact::Checked {} | Fact::PowerLost { .. }))
+                || matches!(body, Body::Node(Fact::Calls { .. } | Fact::CallFailed { .. } | Fact::Damaged { .. }));
         if is_kept && let Some(entries) = &mut self.entries {
             entries.push(JournalEntry { seq: self.event_count, at_ns: at.time_ns, host, body: body.clone() });
         }
@@ -79,16 +99,27 @@ impl Journal {
     /// it just before the step at `position` acts on that node.
     pub fn note_last_file_operation(&mut self, position: usize, cluster: &mut Cluster, node: usize) {
         let Some((at_ns, operation)) = cluster.last_disk_operation(node as HostId) else { return };
-        let fact = match operation {
-            Operation::Write { .. } => FILE_WRITTEN,
-            Operation::Sync { .. } | Operation::SyncData { .. } => "file-synced",
-            Operation::Create { .. } => "file-created",
-            Operation::Rename { .. } => "file-renamed",
-            Operation::Remove { .. } => "file-removed",
-            Operation::Length { .. } => "file-truncated",
+        let (fact, change) = match operation {
+            Operation::Write { .. } => (FILE_WRITTEN, Some(FileChange::Written)),
+            Operation::Sync { .. } | Operation::SyncData { .. } => ("file-synced", None),
+            Operation::Create { .. } => ("file-created", Some(FileChange::Created)),
+            Operation::Rename { .. } => ("file-renamed", Some(FileChange::Renamed)),
+            Operation::Remove { .. } => ("file-removed", Some(FileChange::Removed)),
+            Operation::Length { .. } => ("file-truncated", Some(FileChange::Truncated)),
             _ => return,
         };
         self.last_file_operations.insert(position, (at_ns, fact));
+        if self.entries.is_some()
+            && let Some(change) = change
+            && let Some(path) = cluster.last_changed_path(node as HostId)
+        {
+            self.last_file_changes.insert(position, LastFileChange { at_ns, path, change });
+        }
+    }
+
+    /// Returns the last file operation before the step at `position` on its machine, if that changed a file.
+    pub fn last_file_change(&self, position: usize) -> Option<&LastFileChange> {
+        self.last_file_changes.get(&position)
     }
 
     /// Returns the timing of a step that took effect at `at_ns`, in a run whose fault phase began at `began_ns`.
@@ -101,7 +132,7 @@ impl Journal {
         StepTiming { position, at_ns: at_ns - began_ns, after_file }
     }
 
-    /// Returns the client operations, log lines, checks and power losses. Empty unless the run produces a report.
+    /// Returns the client operations, log lines, checks and file faults. Empty unless the run produces a report.
     pub fn entries(&self) -> &[JournalEntry] {
         self.entries.as_deref().unwrap_or_default()
     }

@@ -53,7 +53,7 @@ pub fn find_removal(core: &Core<'_>, node: usize, error: &str) -> Option<Removal
 
 /// Whether `error` mentions the file at `path`. The program may spell the path from another directory, so only the file
 /// name and, if both have one, the parent directory's name must match.
-fn mentions_file(error: &str, path: &str) -> bool {
+pub fn mentions_file(error: &str, path: &str) -> bool {
     let matches_path = |word: &str| {
         // The word may end a sentence, or begin with `./`.
         let components = word.trim_end_matches('.').rsplit('/').take_while(|component| *component != ".");

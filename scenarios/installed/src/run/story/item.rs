@@ -55,6 +55,13 @@ pub struct Call {
     succeeded_ns: Option<u64>,
 }
 
+impl Call {
+    /// Whether the operation had begun at `at_ns`, and was acknowledged then or later.
+    pub fn was_pending_at(&self, at_ns: u64) -> bool {
+        self.began_ns <= at_ns && Some(at_ns) <= self.succeeded_ns
+    }
+}
+
 /// A successful read that could have returned the item.
 struct Read {
     call: Call,

@@ -20,7 +20,7 @@ use crate::{
     recorder::timeline,
     report::{
         blame::{self, Blame},
-        sentence,
+        cause, sentence,
     },
     result::RunResult,
     verdict::Class,
@@ -103,7 +103,7 @@ pub fn message(system: &AnySystem, result: &RunResult) -> String {
 /// the test's output, the fingerprint, and the position in the trace.
 pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
     let verdict = &result.verdict;
-    let mut text = message(system, result);
+    let mut text = message(system, result) + &indented(&cause::lines(result));
 
     if let Some(story) = &result.story
         && !story.lines.is_empty()
@@ -230,6 +230,7 @@ pub fn full_report_body(plan: &AnyPlan, result: &RunResult, stderr: &str) -> Str
     row("faults", &faults.join(", "));
     row("help", "`list steps` and `list knobs` explain the steps and the knobs of the plan");
 
+    text += &indented(&cause::lines(result));
     if let Some(story) = &result.story {
         append_section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines);
     }
@@ -262,25 +263,45 @@ const SKIP_EXPLANATIONS_VARIABLE: &str = "REENACT_SKIP_EXPLANATIONS";
 /// that repeats the plan's operations on a real server. The system searches for an explanation only if that is cheap.
 /// Even so, it can take many runs, so only reports that a person reads include it.
 pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
+    format_explanation(plan, result, &cheap_experiments(plan, result))
+}
+
+/// Performs the extra runs that explain a violation if they are cheap, and returns their results as unescaped lines.
+pub(crate) fn cheap_experiments(plan: &AnyPlan, result: &RunResult) -> Vec<String> {
     if std::env::var_os(SKIP_EXPLANATIONS_VARIABLE).is_some() {
-        return script_section(plan, result);
+        return Vec::new();
     }
-    explanation_with_depth(plan, result, Depth::IfCheap)
+    experiments(plan, result, Depth::IfCheap)
 }
 
 /// Returns the report lines that explain a violation, followed by a shell script that repeats the plan's operations on
 /// a real server. The system may do as many extra runs as `depth` allows. Returns an empty string for other verdicts,
 /// and after an interruption.
 pub fn explanation_with_depth(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
+    format_explanation(plan, result, &experiments(plan, result, depth))
+}
+
+/// Performs the extra runs that explain a violation, and returns their results as unescaped lines.
+fn experiments(plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
     if !result.verdict.class.is_violation() || interrupt::happened() {
-        return String::new();
+        return Vec::new();
     }
     let lines = progress::during("searching for the cause", || plan.system.backend.explain(plan, result, depth));
     // An aborted run looks like one that does not fail, so the explanation could be wrong.
+    if interrupt::happened() { Vec::new() } else { lines }
+}
+
+/// Formats the results of experiments, followed by the plan's shell script. Returns nothing after an interruption.
+pub(crate) fn format_explanation(plan: &AnyPlan, result: &RunResult, lines: &[String]) -> String {
     if interrupt::happened() {
         return String::new();
     }
-    lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script_section(plan, result)
+    indented(lines) + &script_section(plan, result)
+}
+
+/// Escapes and indents the lines of a report.
+fn indented(lines: &[String]) -> String {
+    lines.iter().map(|line| format!("  {}\n", inline(line))).collect()
 }
 
 /// Returns the report lines that explain a failure, and a shell script that repeats the plan's operations on a real

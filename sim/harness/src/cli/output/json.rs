@@ -22,7 +22,7 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
     // Suspects are the steps that may have caused the failure. They are stored from 0, but users count from 1.
     let suspects: Option<Vec<_>> =
         result.story.as_ref().map(|story| story.suspects.iter().map(|position| position + 1).collect());
-    json!({
+    let mut object = json!({
         "scenario": plan.scenario,
         "seed": plan.seed.to_string(),
         "class": result.verdict.class,
@@ -39,7 +39,16 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
         "faults_fired": result.stats.faults_fired,
         "facts": result.stats.coverage.facts,
         "idle_steps": result.stats.idle_steps,
-    })
+    });
+    if let Some(story) = &result.story {
+        object["explanation"] = json!({
+            "damage": story.damage,
+            "damaging_step": story.damaging_step.map(|position| position + 1),
+            "settings": story.settings,
+            "experiments": story.experiments,
+        });
+    }
+    object
 }
 
 /// Returns the `evidence` object of `--json` for one or more runs. It counts what they checked and left unchecked, the

@@ -211,7 +211,7 @@ impl FailingCases {
 impl FailingCase {
     /// Creates the entry for a test failure from the first run that had it. The caller adds the seeds and sets the
     /// cause.
-    fn from_run(failure: &ReportedFailure, FailedRun { plan, done, files }: &FailedRun) -> Self {
+    fn from_run(failure: &ReportedFailure, FailedRun { plan, done, files, .. }: &FailedRun) -> Self {
         let commands = files.as_ref().map(|files| any_failure::follow_up_commands(plan.system, Class::Safety, files));
         // The plan was rerun without faults or delays, but that rerun was compared only with the verdict. It says
         // nothing about the run's other failures.

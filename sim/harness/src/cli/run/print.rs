@@ -36,12 +36,21 @@ remedy: report facts with `Env::emit`, and write a checker for them
 
 /// Prints the summary as text or JSON, reports it to CI servers, and returns the exit status. Returns an error if a
 /// failure could not be saved.
-pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Result<u8> {
+pub(in crate::cli) fn report(jobs: &Jobs<'_>, mut summary: Summary) -> anyhow::Result<u8> {
     let table = totals_text(jobs, &summary);
+    if !jobs.args.json {
+        print_text(jobs, &summary, &table);
+    } else if matches!(jobs.kind, RunKind::System) && jobs.tested.system.needs_system_file {
+        let failures = summary.results.failures.values().filter(|failure| !failure.is_known()).collect();
+        for (failure, _) in group_by_fingerprint(failures).into_iter().take(FAILURES_IN_FULL) {
+            failure.run_experiments();
+        }
+    }
+    for failure in summary.results.failures.values_mut() {
+        failure.save_experiments(jobs);
+    }
     if jobs.args.json {
         output::print(&format!("{}\n", as_json(jobs, &summary)));
-    } else {
-        print_text(jobs, &summary, &table);
     }
     known::warn_about_loose_matches(&summary.known_entries, known_failure_counts(jobs, &summary).keys());
 
@@ -163,7 +172,14 @@ fn known_failure_counts(jobs: &Jobs<'_>, summary: &Summary) -> BTreeMap<String, 
 
 /// Prints the first failure of each fingerprint, with the commands that reproduce it. Violations come before runs
 /// without a verdict. With `has_system_file`, it also says how to accept a violation as a known failure.
-fn print_failures(mut failures: Vec<&FailedRun>, has_system_file: bool) {
+fn print_failures(failures: Vec<&FailedRun>, has_system_file: bool) {
+    for (position, (failure, count)) in group_by_fingerprint(failures).into_iter().enumerate() {
+        print_failure(failure, count, position < FAILURES_IN_FULL, has_system_file);
+    }
+}
+
+/// Returns the first failure of each fingerprint with the number of runs that had it, violations first.
+fn group_by_fingerprint(mut failures: Vec<&FailedRun>) -> Vec<(&FailedRun, usize)> {
     failures.sort_by_key(|failure| !failure.done.result.verdict.class.is_violation());
     let mut groups: Vec<(&FailedRun, usize)> = Vec::new();
     for failure in failures {
@@ -173,10 +189,7 @@ fn print_failures(mut failures: Vec<&FailedRun>, has_system_file: bool) {
             None => groups.push((failure, 1)),
         }
     }
-
-    for (position, (failure, count)) in groups.into_iter().enumerate() {
-        print_failure(failure, count, position < FAILURES_IN_FULL, has_system_file);
-    }
+    groups
 }
 
 /// Prints one failure that `count` runs had, followed by the commands that replay and shrink it. `in_full` adds the
@@ -201,7 +214,8 @@ fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_fi
     // The explanation can take many runs, so print the failure first.
     output::print(&format!("\n{}", blame::add_to_report(done.blame.as_ref(), &report)));
 
-    let mut text = if in_full { any_failure::explanation_if_faults_matter(plan, done) } else { String::new() };
+    let mut text =
+        if in_full { any_failure::format_explanation(plan, result, failure.run_experiments()) } else { String::new() };
     if count > 1 {
         text += &format!("{count} runs failed the same way.\n");
     }
@@ -222,7 +236,7 @@ fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_fi
 }
 
 /// Returns the commands that replay and shrink a failed run, or `None` if its plan could not be saved.
-fn saved_failure_commands(FailedRun { plan, done, files }: &FailedRun) -> Option<String> {
+fn saved_failure_commands(FailedRun { plan, done, files, .. }: &FailedRun) -> Option<String> {
     let files = files.as_ref().ok()?;
     Some(any_failure::follow_up_commands(plan.system, done.result.verdict.class, files))
 }
@@ -303,7 +317,7 @@ fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
 
 /// Returns the `--json` object for a failed run: the fields of any run, plus the result of the same plan without
 /// faults, and the paths of its saved files. If saving failed, `not-kept` holds the text of the plan.
-fn failed_run_as_json(FailedRun { plan, done, files }: &FailedRun) -> serde_json::Value {
+fn failed_run_as_json(FailedRun { plan, done, files, .. }: &FailedRun) -> serde_json::Value {
     let files = files.as_ref().ok();
     // For compatibility, the field `outcome` lists what the run did and checked as sentences among the failpoint
     // counts.

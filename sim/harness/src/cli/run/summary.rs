@@ -1,6 +1,6 @@
 //! Combines the results of all runs of `run` or `test`, and derives the exit status from them.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{cell::OnceCell, collections::BTreeMap, path::Path};
 
 use super::{
     RunKind,
@@ -70,6 +70,8 @@ pub(super) struct FailedRun {
     pub done: FinishedJob,
     /// The paths of the saved plan and reports, or the error from writing them.
     pub files: anyhow::Result<save::FailureFiles>,
+    /// The results of the extra runs that explain the failure, once they are done.
+    pub experiments: OnceCell<Vec<String>>,
 }
 
 impl Summary {

@@ -1,0 +1,222 @@
+//! Guesses which fault did the damage, from the failing run alone, and writes the first section of the report.
+//!
+//! The strongest evidence is that the failure, or a new warning of a server, names a file that a fault affected.
+
+use std::cmp::Reverse;
+
+use harness::{cli::output::counted, recorder::Record};
+
+use super::{
+    Fault, StoryLine, TERMINATING_STEPS, effective_faults,
+    files::{self, AffectedFile, Effect},
+    item::Item,
+    warnings::{self, Warning},
+};
+use crate::{
+    run::core::Core,
+    spec::{
+        choices::{self, Choice, ChoiceKind},
+        faults::effective_disk_model,
+        secrets::Mask,
+        steps::Action,
+    },
+};
+
+/// The maximum numbers of faults, of files for each fault, and of log lines in the section.
+const FAULTS_SHOWN_MAX: usize = 2;
+const FILES_SHOWN_MAX: usize = 3;
+const WARNINGS_SHOWN_MAX: usize = 2;
+
+/// The number of characters after which a quoted log line is cut.
+const WARNING_CHARS_MAX: usize = 240;
+
+/// A fault that affected files.
+struct Damage<'f> {
+    fault: &'f Fault,
+    node: usize,
+    files: Vec<AffectedFile>,
+    clues: Clues,
+}
+
+/// The evidence that connects a fault with the failure. The fields are in descending order of weight.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Clues {
+    /// The failure's message names one of the files.
+    is_named_by_failure: bool,
+    /// The fault made a call fail while the lost item was being written.
+    fails_write_of_item: bool,
+    /// The fault came after the lost item was last seen intact.
+    is_suspect_for_item: bool,
+    /// The index of the last new warning that names one of the files, with no other fault on that file in between.
+    named_by_warning: Option<usize>,
+    /// The fault hit the machine on which the failure was detected.
+    is_on_failed_node: bool,
+    /// The fault did more than to interrupt the server.
+    has_damaged_file: bool,
+}
+
+/// Adds to `record` the files that the likeliest faults damaged, the new warnings, the disk model and the choices. It
+/// does nothing unless the run failed and produces a report. Call it after the item's story has ranked its suspects.
+pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
+    let Some(story) = &mut record.story else { return };
+    let Some(violation) = &record.run.violation else { return };
+    let Some(failure) = record.failures.first() else { return };
+    let failed_node = violation.violation.node.map(usize::from);
+    let item = Item::from_failure(core, failure, &violation.violation);
+    let until_ns = item.as_ref().map_or(violation.time_ns, |item| item.failure_window(violation.time_ns).1);
+
+    let mut faults = effective_faults(core);
+    faults.retain(|fault| fault.at_ns <= until_ns);
+    story.settings = settings(core, &faults);
+    let Some(first_fault) = faults.first() else { return };
+    let warnings = warnings::find_new(core, first_fault.at_ns, until_ns);
+
+    let message = format!("{} {}", failure.message, failure.quoted);
+    let mut damages = find_damages(core, &faults, &warnings);
+    for Damage { fault, node, files, clues } in &mut damages {
+        files.sort_by_cached_key(|file| !file.is_named_in(&message));
+        clues.is_named_by_failure = files[0].is_named_in(&message);
+        clues.fails_write_of_item = matches!(files[0].effect, Effect::FailedCall(_))
+            && item.as_ref().is_some_and(|item| item.write.was_pending_at(fault.at_ns));
+        clues.is_suspect_for_item = story.suspects.contains(&fault.position);
+        clues.is_on_failed_node = failed_node == Some(*node);
+        clues.has_damaged_file = files.iter().any(AffectedFile::is_damaged);
+    }
+    damages.retain(|damage| item.is_none() || damage.clues.is_suspect_for_item || damage.clues.are_direct());
+    damages.sort_by_key(|damage| {
+        let rank_for_item = story.suspects.iter().position(|position| *position == damage.fault.position);
+        (Reverse(damage.clues), rank_for_item, Reverse(damage.fault.at_ns))
+    });
+    let has_direct_clue = damages.first().is_some_and(|damage| damage.clues.are_direct());
+    damages.retain(|damage| !has_direct_clue || damage.clues.are_direct());
+    damages.truncate(FAULTS_SHOWN_MAX);
+
+    let item_suspect = faults.iter().find(|fault| story.suspects.first() == Some(&fault.position));
+    let mut lines: Vec<StoryLine> = damages.iter().map(|damage| damage.line(core)).collect();
+    for line in lines.iter_mut().skip(1) {
+        line.text.insert_str(0, "less likely, ");
+    }
+    if let Some(damage) = damages.first().filter(|_| has_direct_clue) {
+        story.damaging_step = Some(damage.fault.position);
+        if let Some(restart) = damage.revealing_restart(&faults, &warnings, item_suspect) {
+            let text = format!("{} probably only reveals the damage", name_step(core, restart, damage.node));
+            lines.push(StoryLine { at_ns: restart.at_ns, text });
+        }
+    }
+
+    let since_ns = damages.first().map(|damage| damage.fault).or(item_suspect).unwrap_or(first_fault).at_ns;
+    let node = damages.first().map(|damage| damage.node).or(failed_node);
+    // Quote the warning that points to each fault, and then the first ones after the likeliest fault.
+    let is_clue = |index: usize| damages.iter().any(|damage| damage.clues.named_by_warning == Some(index));
+    let mut quoted: Vec<_> = warnings.iter().enumerate().collect();
+    quoted.retain(|(index, warning)| is_clue(*index) || warning.at_ns >= since_ns);
+    quoted.retain(|(_, warning)| !failure.message.contains(warning.line.trim()));
+    quoted.sort_by_key(|(index, warning)| (!is_clue(*index), Some(warning.node) != node));
+    lines.extend(quoted.iter().take(WARNINGS_SHOWN_MAX).map(|(_, warning)| quote(core, mask, warning)));
+    lines.sort_by_key(|line| line.at_ns);
+    story.damage = lines.iter().map(|line| line.format(core.faults_began_ns())).collect();
+}
+
+/// Returns the faults that affected a file. Each warning that names a file is attributed to the latest fault that
+/// affected it, and that file comes first. If there is no such fault, the latest one may have affected a file next to
+/// it, such as its checksum.
+fn find_damages<'f>(core: &Core<'_>, faults: &'f [Fault], warnings: &[Warning<'_>]) -> Vec<Damage<'f>> {
+    let mut damages = Vec::new();
+    for fault in faults {
+        let Some(node) = fault.node.or(core.implied_node(fault.position)) else { continue };
+        let files = files::affected_by(core, fault, node);
+        if !files.is_empty() {
+            damages.push(Damage { fault, node, files, clues: Clues::default() });
+        }
+    }
+    for (index, warning) in warnings.iter().enumerate() {
+        if let Some(damage) = damages.iter_mut().rfind(|damage| damage.is_named_by(warning)) {
+            damage.clues.named_by_warning = Some(index);
+            damage.files.sort_by_cached_key(|file| !file.is_named_in(warning.line));
+        } else if let Some(damage) = damages.iter_mut().rfind(|damage| damage.precedes(warning))
+            && damage.files.iter().any(|file| file.has_sibling_in(warning.line))
+        {
+            damage.clues.named_by_warning = Some(index);
+        }
+    }
+    damages
+}
+
+impl Clues {
+    /// Whether more than the time and the machine connect the fault with the failure.
+    fn are_direct(self) -> bool {
+        self.is_named_by_failure || self.fails_write_of_item || self.named_by_warning.is_some()
+    }
+}
+
+impl Damage<'_> {
+    /// Whether `warning` comes from the same machine, and follows the fault.
+    fn precedes(&self, warning: &Warning<'_>) -> bool {
+        warning.node == self.node && warning.at_ns >= self.fault.at_ns
+    }
+
+    /// Whether `warning` comes from the same machine, follows the fault, and names one of its files.
+    fn is_named_by(&self, warning: &Warning<'_>) -> bool {
+        self.precedes(warning) && self.files.iter().any(|file| file.is_named_in(warning.line))
+    }
+
+    /// Returns the later restart of the same machine after which the damage first showed: the one after which the item
+    /// was gone (`item_suspect`), or else the last one before the first warning about the file.
+    fn revealing_restart<'f>(
+        &self,
+        faults: &'f [Fault],
+        warnings: &[Warning<'_>],
+        item_suspect: Option<&'f Fault>,
+    ) -> Option<&'f Fault> {
+        let is_later_restart = |fault: &&Fault| {
+            fault.node == Some(self.node)
+                && fault.at_ns > self.fault.at_ns
+                && TERMINATING_STEPS.contains(&fault.action.step_kind())
+        };
+        if self.clues.fails_write_of_item {
+            return item_suspect.filter(is_later_restart);
+        }
+        let warning = warnings.iter().find(|warning| self.is_named_by(warning))?;
+        faults.iter().filter(is_later_restart).rfind(|fault| fault.at_ns <= warning.at_ns)
+    }
+
+    /// Returns the report line with the step and its files.
+    fn line(&self, core: &Core<'_>) -> StoryLine {
+        let shown = if self.clues.is_named_by_failure { 1 } else { FILES_SHOWN_MAX };
+        let mut clauses: Vec<String> = self.files.iter().take(shown).map(AffectedFile::describe).collect();
+        if self.files.len() > shown {
+            clauses.push(format!("it affects {}", counted((self.files.len() - shown) as u64, "other file")));
+        }
+        let text = format!("{}: {}", name_step(core, self.fault, self.node), clauses.join("; "));
+        StoryLine { at_ns: self.fault.at_ns, text }
+    }
+}
+
+/// Names a step briefly, as in `step 2 (kill on db)`.
+fn name_step(core: &Core<'_>, fault: &Fault, node: usize) -> String {
+    format!("step {} ({} on {})", fault.position + 1, fault.action.step_kind().as_str(), core.machine_name(node))
+}
+
+/// Returns the report line for a warning. Secrets are hidden before the line is cut.
+fn quote(core: &Core<'_>, mask: &Mask, warning: &Warning<'_>) -> StoryLine {
+    let mut line = mask.hide(warning.line.trim());
+    if let Some((end, _)) = line.char_indices().nth(WARNING_CHARS_MAX) {
+        line.replace_range(end.., "…");
+    }
+    StoryLine { at_ns: warning.at_ns, text: format!("{} first logs `{line}`", core.machine_name(warning.node)) }
+}
+
+/// Returns the disk models of the power losses among `faults`, followed by the plan's other choices.
+fn settings(core: &Core<'_>, faults: &[Fault]) -> Vec<String> {
+    let mut settings = Vec::new();
+    for fault in faults {
+        if let Action::PowerLoss { disk, .. } = fault.action {
+            settings.push(format!("disk = {}", effective_disk_model(core.system, disk).as_str()));
+        }
+    }
+    settings.sort();
+    settings.dedup();
+    let choices = choices::find_all(&core.plan.setup.text);
+    settings.extend(choices.iter().filter(|choice| choice.kind != ChoiceKind::Disk).map(Choice::cause_label));
+    settings
+}

@@ -1,0 +1,133 @@
+//! Lists the files that a fault truncated, lost or interrupted.
+
+use harness::{Body, plan::Nanos};
+use machine::{cluster::HostId, disk::FileLoss};
+
+use super::{Fault, TERMINATING_STEPS};
+use crate::{
+    facts::Fact,
+    run::{
+        core::{Core, FileChange},
+        parts::missing_files::mentions_file,
+    },
+    spec::steps::StepKind,
+};
+
+/// A crash counts as an interruption of the work on a file if it comes at most this long after a change to it.
+const INTERRUPTION_AGE_MAX: Nanos = Nanos::millis(1);
+
+/// A file that a fault affected.
+pub struct AffectedFile {
+    /// The file's path. For a failed call that concerns no file, this is its size or port.
+    pub path: String,
+    pub effect: Effect,
+}
+
+/// The way in which a fault affected a file.
+pub enum Effect {
+    /// A power loss undid changes to it.
+    Lost(FileLoss),
+    /// This system call on it failed.
+    FailedCall(String),
+    /// A `damage` step corrupted it at this offset.
+    Corrupted(u64),
+    /// The server was stopped just before this system call on it.
+    StoppedBefore(String),
+    /// The server was stopped just after this change to it.
+    StoppedAfter(FileChange),
+}
+
+/// Returns the files on `node` that `fault` affected.
+pub fn affected_by(core: &Core<'_>, fault: &Fault, node: usize) -> Vec<AffectedFile> {
+    let kind = fault.action.step_kind();
+    let is_crash = TERMINATING_STEPS.contains(&kind);
+    let mut files = Vec::new();
+    if kind == StepKind::PowerLoss {
+        for (path, loss) in core.cluster.lost_files(node as HostId, fault.at_ns) {
+            files.push(AffectedFile { path: path.clone(), effect: Effect::Lost(loss.clone()) });
+        }
+    }
+
+    let simultaneous = core.journal.entries().iter().filter(|entry| entry.at_ns == fault.at_ns && entry.host == node);
+    let from_event = simultaneous.rev().find_map(|entry| {
+        let Body::Node(fact) = &entry.body else { return None };
+        let (path, effect) = match (fact, kind) {
+            (Fact::CallFailed { call, of }, StepKind::FailedCall) => (of, Effect::FailedCall(call.to_string())),
+            (Fact::Damaged { path, offset }, StepKind::Damage) => (path, Effect::Corrupted(*offset)),
+            (Fact::Calls { call, of }, _) if is_crash => (of, Effect::StoppedBefore(call.to_string())),
+            _ => return None,
+        };
+        Some(AffectedFile { path: path.to_string(), effect })
+    });
+    files.extend(from_event);
+
+    if let Some(last) = core.journal.last_file_change(fault.position)
+        && is_crash
+        && last.at_ns + INTERRUPTION_AGE_MAX.0 >= fault.at_ns
+        && files.iter().all(|file| file.path != last.path)
+    {
+        files.push(AffectedFile { path: last.path.clone(), effect: Effect::StoppedAfter(last.change) });
+    }
+    files.retain(|file| !file.path.is_empty());
+    // A lost rename replaces a whole file, whereas most programs expect to lose the unsynced end of one.
+    files.sort_by_key(|file| !matches!(file.effect, Effect::Lost(FileLoss::Rename { .. })));
+    files
+}
+
+impl AffectedFile {
+    /// Whether the fault certainly changed or withheld data. A mere interruption often does no harm.
+    pub fn is_damaged(&self) -> bool {
+        match self.effect {
+            Effect::Lost(_) | Effect::FailedCall(_) | Effect::Corrupted(_) => true,
+            Effect::StoppedAfter(change) => change == FileChange::Truncated,
+            Effect::StoppedBefore(_) => false,
+        }
+    }
+
+    /// Whether an error message names the file, or the name that it had before a lost rename.
+    pub fn is_named_in(&self, text: &str) -> bool {
+        names_path(text, &self.path)
+            || matches!(&self.effect, Effect::Lost(FileLoss::Rename { from }) if names_path(text, from))
+    }
+
+    /// Whether an error message names another file in the same directory. A top-level directory does not count,
+    /// because it usually contains all of a server's files.
+    pub fn has_sibling_in(&self, text: &str) -> bool {
+        let Some((directory, _)) = self.path.rsplit_once('/') else { return false };
+        directory.contains('/') && text.contains(&format!("{directory}/"))
+    }
+
+    /// Returns the report's clause about the file.
+    pub fn describe(&self) -> String {
+        let path = &self.path;
+        match &self.effect {
+            Effect::Lost(FileLoss::Name) => format!("`{path}` is lost, because its directory was not synced"),
+            Effect::Lost(FileLoss::Removal) => format!("the removal of `{path}` is undone"),
+            Effect::Lost(FileLoss::Rename { from }) => format!("the rename of `{from}` to `{path}` is undone"),
+            Effect::Lost(FileLoss::Tail { kept, length }) => format!("`{path}` keeps {kept} of {length} bytes"),
+            Effect::Lost(FileLoss::Writes) => format!("`{path}` loses unsynced writes"),
+            Effect::FailedCall(call) => format!("`{call}` of `{path}` fails"),
+            Effect::Corrupted(offset) => format!("`{path}` is corrupted at byte {offset}"),
+            Effect::StoppedBefore(call) => format!("it comes just before `{call}` of `{path}`"),
+            Effect::StoppedAfter(change) => {
+                let verb = match change {
+                    FileChange::Created => "created",
+                    FileChange::Written => "written",
+                    FileChange::Truncated => "truncated",
+                    FileChange::Renamed => "renamed into place",
+                    FileChange::Removed => "removed",
+                };
+                format!("it comes just after `{path}` is {verb}")
+            }
+        }
+    }
+}
+
+/// Whether `text` names the file at `path`. A name such as `log` or `12` is also an ordinary word, so it counts only
+/// in quotes or as the end of a path.
+fn names_path(text: &str, path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    let is_word = name.chars().all(char::is_alphanumeric);
+    let has_name = text.match_indices(name).any(|(at, _)| !is_word || text[..at].ends_with(['/', '\'', '"']));
+    has_name && mentions_file(text, path)
+}
