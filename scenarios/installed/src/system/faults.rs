@@ -34,6 +34,8 @@ pub struct InjectedFaults<'p> {
     groups: Vec<Vec<usize>>,
     /// The indices of all faults, ordered by how likely each is to have caused the failure, most likely first.
     pub suspects: Vec<usize>,
+    /// The index of the fault that probably did the damage, if the run has direct evidence for one.
+    pub damaging: Option<usize>,
 }
 
 impl<'p> InjectedFaults<'p> {
@@ -65,7 +67,8 @@ impl<'p> InjectedFaults<'p> {
                 suspects.push(index);
             }
         }
-        Self { plan, notes, groups, suspects }
+        let damaging = result.story.as_ref().and_then(|story| story.damaging_step).and_then(fault_of_step);
+        Self { plan, notes, groups, suspects, damaging }
     }
 
     /// Returns the number of faults. Simultaneous steps count as one.

@@ -11,7 +11,10 @@ use crate::{
         self,
         used::{RunNotes, StepTiming},
     },
-    spec::{Installed, secrets, steps::StepKind},
+    spec::{
+        Installed, secrets,
+        steps::{Action, StepKind},
+    },
     system::faults::InjectedFaults,
 };
 
@@ -82,7 +85,26 @@ pub fn find_triggering_fault(plan: &Plan<Installed>, result: &RunResult) -> Culp
     let mut failing_prefix = (0..upper).flat_map(|index| faults.steps(index));
     let has_power_loss =
         failing_prefix.any(|timing| plan.steps[timing.position].action.step_kind() == StepKind::PowerLoss);
-    Culprit { lines: describe_bisection(&faults, lower, upper), fails_without_power_loss: !has_power_loss }
+    let damage_lines = if lower >= upper { confirm_earlier_damage(&faults, upper) } else { None };
+    let lines = damage_lines.unwrap_or_else(|| describe_bisection(&faults, lower, upper));
+    Culprit { lines, fails_without_power_loss: !has_power_loss }
+}
+
+/// Tests the guess that a fault before the triggering one did the damage, by running the first `count` faults without
+/// it. If that run passes, returns the report lines that name both faults.
+fn confirm_earlier_damage(faults: &InjectedFaults<'_>, count: usize) -> Option<Vec<String>> {
+    let damaging = faults.damaging.filter(|index| index + 1 < count)?;
+    let mut plan = faults.plan_disabling_from(count);
+    for timing in faults.steps(damaging) {
+        plan.steps[timing.position].action = Action::Mark {};
+    }
+    let class = run::run_plan(&plan, &RunOptions::default(), Some(Installed::RUN_TIMEOUT)).verdict.class;
+    if class != Class::Pass {
+        return None;
+    }
+    let damage = "the fault that does the damage (the run passes without it):";
+    let trigger = "the step that reveals it (the failure does not occur if the faults stop just before this one):";
+    Some([describe_fault(faults, damage, damaging), describe_fault(faults, trigger, count - 1)].concat())
 }
 
 /// Returns the report lines for a bisection which showed that the first `upper` faults reproduce the failure, and that
@@ -98,14 +120,18 @@ fn describe_bisection(faults: &InjectedFaults<'_>, lower: usize, upper: usize) -
     } else {
         return Vec::new();
     };
+    describe_fault(faults, title, upper - 1)
+}
 
+/// Returns `title`, followed by a report line for each step of the fault with this index.
+fn describe_fault(faults: &InjectedFaults<'_>, title: &str, index: usize) -> Vec<String> {
     let describe_step = |timing: &StepTiming| {
         let seconds = timing.at_ns / 1_000_000_000;
         let millis = timing.at_ns / 1_000_000 % 1000;
         let action = faults.resolved_action(timing.position).in_words();
         format!("  {seconds:>4}.{millis:03}s  step {}: {action}", timing.position + 1)
     };
-    [title.to_owned()].into_iter().chain(faults.steps(upper - 1).map(describe_step)).collect()
+    [title.to_owned()].into_iter().chain(faults.steps(index).map(describe_step)).collect()
 }
 
 /// Tests whether a missing item, such as a job or a message, was only late, by rerunning the plan with a much longer

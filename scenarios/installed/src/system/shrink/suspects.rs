@@ -17,7 +17,20 @@ const SINGLE_FAULT_CANDIDATES_MAX: usize = 2;
 /// `shrink` tries the most likely fault together with the ones just before it, in groups of up to this many faults.
 const RECENT_FAULTS_MAX: usize = 5;
 
-/// Returns the first guesses for `shrink`: a plan for each of the most likely faults alone, and then the original plan
+/// If the run shows which fault did the damage, returns a plan with that fault alone, and one that adds the later fault
+/// that most likely revealed it.
+pub fn damaging_fault(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+    let faults = InjectedFaults::new(plan, result);
+    let Some(damaging) = faults.damaging.filter(|_| can_keep_only_faults(plan)) else { return Vec::new() };
+    let mut candidates = vec![("with only the damaging fault".to_owned(), faults.plan_with_only(damaging..=damaging))];
+    if let Some(&revealing) = faults.suspects.iter().find(|index| **index > damaging) {
+        let both = faults.plan_with_only([damaging, revealing].into_iter());
+        candidates.push(("with only the damaging and the revealing fault".to_owned(), both));
+    }
+    shorter_than(plan, candidates)
+}
+
+/// Returns the next guesses for `shrink`: a plan for each of the most likely faults alone, and then the original plan
 /// cut off after the most likely one.
 pub fn likeliest_faults(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let faults = InjectedFaults::new(plan, result);
