@@ -19,6 +19,7 @@ mod containers;
 mod copies;
 mod counter;
 mod crash_points;
+mod damage;
 mod dates;
 mod differences;
 mod ends;

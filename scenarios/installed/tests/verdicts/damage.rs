@@ -1,0 +1,79 @@
+//! Checks that every form of a report starts at the damaged file, and that a suggested `known` entry names it.
+
+use std::fs;
+
+use crate::{
+    folder::Folder,
+    outcome::{
+        Sign::{Is, Not, Prints},
+        expect,
+    },
+};
+
+/// A server that rewrites two files in place, and cannot start if either is empty.
+const REWRITES: &str = "[node.db]\nready = 'true'\ncommand = '''echo warning: as usual\n\
+    for f in a.inf b.inf; do if [ -e $f -a ! -s $f ]; then echo \"warning: <$f> is empty\"; sleep 2; \
+    echo fatal; exit 1; fi; done\n\
+    while sleep 0.2; do echo 1 >a.inf; echo 1 >b.inf; done'''\n[run]\ntime = '5s'\nrecovery = '3s'\n";
+
+fn kill_at(file: &str) -> String {
+    format!("{{ on = {{ fact = 'file-truncated', path = '{file}' }}, within = '2s', do = 'kill', node = 'db' }}")
+}
+
+#[test]
+fn a_report_names_the_interrupted_file_and_only_the_new_warning() {
+    let folder = Folder::new("");
+    folder.write_plan(REWRITES, &kill_at("a.inf"));
+    let signs = [
+        Prints("step 1 (kill on db): it comes just after `a.inf` is truncated"),
+        Prints("db first logs `warning: <a.inf> is empty`"),
+        Not(&Prints("logs `warning: as usual")),
+    ];
+    expect(folder.run(&["replay", "plan.toml"]), 1, &signs);
+    expect(folder.line("replay plan.toml"), 1, &[Is("/plans/0/runs/0/explanation/damaging_step", "1")]);
+    assert_eq!(folder.run(&["report", "plan.toml"]).0, 0);
+    assert!(fs::read_to_string(folder.path("plan.html")).unwrap().contains("logs `warning: &lt;a.inf&gt;"));
+}
+
+#[test]
+fn the_suggested_entry_accepts_no_bug_in_another_file() {
+    let folder = Folder::new("");
+    folder.write_plan(REWRITES, &kill_at("a.inf"));
+    let cause = "when kill, at file-truncated a.inf";
+    expect(folder.run(&["shrink", "plan.toml"]), 0, &[Prints(cause)]);
+    for (file, is_known) in [("a.inf", "true"), ("b.inf", "false")] {
+        let found = folder.replay(&format!("{REWRITES}known = ['programs-go-on {cause}']"), &kill_at(file));
+        assert!(found.has(Is("/plans/0/runs/0/known", is_known)), "{found}");
+    }
+}
+
+#[test]
+fn an_excused_exit_is_not_the_first_error() {
+    let system = "[node.db]\nready = 'true'\nrestart = 'always'\n\
+        command = 'sleep 2; if [ ! -e once ]; then : >once; exit 1; fi; echo BROKEN; exec sleep 1d'\n\
+        [run]\ntime = '9s'\nalarms = ['BROKEN']\n";
+    let folder = Folder::new("");
+    folder.write_plan(system, "{ at = '8s', do = 'mark' }");
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("exits with status 1"), Not(&Prints("the first error"))]);
+}
+
+#[test]
+fn saved_reports_contain_the_damage_and_the_experiments() {
+    let system = "[node.db]\nready = 'true'\ncommand = '''if [ -e a.inf ]; then grep -q 1 a.inf || exit 1; fi\n\
+        : >a.inf; sync; echo 1 >a.inf; exec sleep 1d'''\n[run]\ntime = '2s'\nfaults = ['power-loss']\ndisk = 'ext4'\n";
+    let folder = Folder::new("").explaining();
+    folder.write("system.toml", system);
+    fs::create_dir(folder.path("out")).unwrap();
+    let line = "run system.toml --fail-fast --jobs 1 --json --out out --junit out/junit.xml";
+    let (status, json) = folder.run(&Vec::from_iter(line.split(' ')));
+    let mut texts = vec![json];
+    for file in fs::read_dir(folder.path("out")).unwrap().map(|entry| entry.unwrap().path()) {
+        if file.extension().is_some_and(|extension| ["txt", "html", "xml"].iter().any(|wanted| extension == *wanted)) {
+            texts.push(fs::read_to_string(file).unwrap());
+        }
+    }
+    assert_eq!((status, texts.len()), (1, 4), "{}", texts[0]);
+    for text in texts {
+        assert!(["`a.inf` keeps 0", "disk = ext4", "smallest set"].iter().all(|it| text.contains(it)), "{text}");
+    }
+}
