@@ -66,5 +66,5 @@ fn a_run_without_faults_waits_for_a_late_duplicate_too() {
     let system = system.replace("recovery = '4s'", "recovery = '10s'");
     with_worker("true").expect(&system, "", 1, Fingerprint("jobs/doubled"));
     let pause = "{ at = '1s', do = 'pause', node = 'queue', for = '1ms' }";
-    expect(with_worker("true").on_kernel(3).blame(&system, pause), 1, &[WithoutFaults("fails-alike")]);
+    expect(with_worker("true").blame(&system, pause), 1, &[WithoutFaults("fails-alike")]);
 }

@@ -109,13 +109,7 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
 
     let length = plan.steps.iter().rposition(stays_without_faults).map_or(0, |last| last + 1);
     let later_steps = plan.steps.split_off(length);
-    if plan.setup.has_servers() && !later_steps.is_empty() {
-        plan.steps.extend(later_steps.into_iter().filter(|step| matches!(step.when, When::At(_))));
-        // A mark also makes the final checks wait as they do after a fault.
-        if plan.steps.len() == length {
-            plan.steps.push(Step { when: When::At(Nanos::ZERO), action: Action::Mark {} });
-        }
-    }
+    plan.steps.extend(later_steps.into_iter().filter(|step| matches!(step.when, When::At(_))));
     for step in &mut plan.steps {
         if !stays_without_faults(step) && step.action.step_kind() != StepKind::Await {
             step.action = Action::Mark {};

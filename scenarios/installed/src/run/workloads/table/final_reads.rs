@@ -26,7 +26,7 @@ use crate::{
         },
         world::World,
     },
-    spec::{kernel, steps::Action, terms::CoverageGap, workloads::Function},
+    spec::{kernel, terms::CoverageGap, workloads::Function},
 };
 
 /// The reason why the write or the reads after the last fault did not work.
@@ -120,13 +120,9 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
     Ok(inconclusive_reason(table.kind, &report))
 }
 
-/// Whether the run waits for jobs that are done again. An older plan does so only after a fault, or if it has a `mark`
-/// step, which takes the place of a fault in a control run.
+/// Whether the run waits for jobs that are done again. A plan for an older kernel does so only after a fault.
 fn awaits_repeated_jobs(world: &World<'_>) -> bool {
-    let plan = world.plan();
-    kernel::always_awaits_repeated_jobs(&plan.knobs)
-        || world.faults().any_injected()
-        || plan.steps.iter().any(|step| matches!(step.action, Action::Mark {}))
+    kernel::always_awaits_repeated_jobs(&world.plan().knobs) || world.faults().any_injected()
 }
 
 /// Returns why a history without anomalies still does not count as a pass, or `None` if it does count. Either none of
