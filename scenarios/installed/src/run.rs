@@ -65,7 +65,7 @@ use std::{
 
 use harness::{
     Plan, RunOptions, System as _,
-    cli::{activity, interrupt},
+    cli::{activity, interrupt, provisional},
     isolated::Request,
     plan::Nanos,
     result::RunResult,
@@ -313,7 +313,11 @@ impl Job {
 /// depends on. The result's texts hide the values of secret variables. `limit` is the real time that each of these runs
 /// may take.
 pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
-    let mut result = run_with_controls(plan, options, limit);
+    hide_secrets(plan, run_with_controls(plan, options, limit))
+}
+
+/// Hides the values of the plan's secret variables in a result.
+fn hide_secrets(plan: &Plan<Installed>, mut result: RunResult) -> RunResult {
     let mask = secrets::Mask::for_system(&plan.setup);
     if !mask.is_empty() {
         result.change_texts(&|text| mask.hide(text));
@@ -448,7 +452,14 @@ fn run_allowing_watchdogs(
 
     let mut allowed = Vec::new();
     loop {
-        let run = run_allowing(plan, options, allowed.clone());
+        let mut run = run_allowing(plan, options, allowed.clone());
+        // A run for a report repeats a violation that the command already has.
+        if run.result.verdict.class.is_violation() && !options.report {
+            // The disks are too large to send twice, and a replay restores them.
+            let disks = run.result.state.take();
+            provisional::send(&hide_secrets(plan, run.result.clone()));
+            run.result.state = disks;
+        }
         let Some(exit) = &run.questions.exit_during_hold else { return (run, allowed) };
         if allowed.len() >= watchdogs::WATCHDOGS_MAX {
             return (run, allowed);

@@ -22,6 +22,7 @@
 //! | `known`, `focus` | the options `--known`, `--focus` and `--until` |
 //! | `cache` | the option `--no-cache`, and the size limit of the cache |
 //! | `help` | groups the commands in `--help` |
+//! | `provisional` | a violation that a worker is still verifying |
 //! | `called` | the program name and shell quoting, for suggested commands |
 //! | `state` | restores the disks of a failed run, for the `open` command |
 //! | `meter` | measures CPU time and memory |
@@ -54,6 +55,8 @@ pub mod meter;
 #[doc(hidden)]
 pub mod output;
 mod plan;
+#[doc(hidden)]
+pub mod provisional;
 mod reference;
 mod regression_plan;
 mod replay;

@@ -62,3 +62,17 @@ fn files_below(path: &Path) -> usize {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     entries.map(|entry| if entry.path().is_dir() { files_below(&entry.path()) } else { 1 }).sum()
 }
+
+#[test]
+fn a_worker_sends_a_violation_before_its_control_runs() {
+    let folder = Folder::new("");
+    let system = "[node.db]\ncommand = 'exec /here/keeper serve log'\n[admin.typo]\ncommand = 'false'";
+    folder.write_plan(system, "{ at = '0s', do = 'admin', name = 'typo' }");
+    let plan = std::fs::read_to_string(folder.path("plan.toml")).unwrap();
+    let job = serde_json::json!({ "number": 1, "plan": plan, "options": harness::RunOptions::default() });
+    folder.write("job", &format!("{job}\n"));
+    let (_, text) = Folder::finish(folder.command(&["worker"]).stdin(std::fs::File::open(folder.path("job")).unwrap()));
+    // The controls then blame the system file.
+    assert!(text.lines().any(|line| line.starts_with("provisional: ") && line.contains("procedures-end")), "{text}");
+    assert!(text.lines().last().unwrap().contains("admin-works"), "{text}");
+}

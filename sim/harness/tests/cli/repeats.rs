@@ -35,7 +35,13 @@ fn a_new_failure_that_does_not_repeat_has_no_verdict() {
 
 #[test]
 fn an_interrupt_in_the_second_run_or_the_control_keeps_the_failure() {
-    for (word, is_unconfirmed) in [("sigint-in-run-2", true), ("sigterm-in-run-2", true), ("sigint-in-run-3", false)] {
+    for (word, is_unconfirmed) in [
+        ("sigint-after-verdict-in-run-1", true),
+        ("sigint-after-verdict-in-run-2", true),
+        ("sigint-in-run-2", true),
+        ("sigterm-in-run-2", true),
+        ("sigint-in-run-3", false),
+    ] {
         let script = Script::new(&format!("loses {word}"));
         let output: Value = serde_json::from_str(&script.output("run s --seed 1 --json --out o", 130)).expect("JSON");
         assert_eq!(output["failures"][0]["unconfirmed"], is_unconfirmed, "{output}");

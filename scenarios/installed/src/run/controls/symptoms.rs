@@ -4,7 +4,8 @@
 //! such a step counted as a condition of the failure, a pass of the saved plan would prove nothing after the fix.
 //!
 //! However, the failure may also quote a harmless line, and a step that really is needed may wait for that one. To tell
-//! the two cases apart, a control run repeats the plan with these steps waiting for a line that never comes.
+//! the two cases apart, a control run repeats the plan with these steps waiting for a line that never comes. It is
+//! also needed for a known failure, because `run` saves that plan, too.
 
 use harness::{
     Plan,

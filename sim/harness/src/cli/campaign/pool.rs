@@ -46,6 +46,7 @@ use crate::{
     cli::{
         activity,
         campaign::{coverage, interrupt},
+        provisional,
         replay::LogFilter,
         worker::{Job, Reply},
     },
@@ -311,6 +312,9 @@ impl Pool {
             job.options.without_hash = false;
         }
         let Some(first) = self.run_retrying_if_killed(worker, &job, stop)? else { return Ok(None) };
+        if first.is_unconfirmed {
+            return Ok(search.map(|_| first));
+        }
 
         let search = search.filter(|_| first.result.verdict.class.is_violation());
         if !is_spot_checked && search.is_some_and(|will_keep| !will_keep(&first)) {
@@ -342,7 +346,7 @@ impl Pool {
         {
             job.plan = plan;
         }
-        let second = self.run_retrying_if_killed(worker, &job, stop)?;
+        let second = self.run_retrying_if_killed(worker, &job, stop)?.filter(|second| !second.is_unconfirmed);
         if search.is_some() && self.was_interrupted(second.as_ref()) {
             return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));
         }
@@ -400,7 +404,8 @@ impl Pool {
     /// Sends a job to the worker in `slot`, starting one if there is none, and waits for the reply. The worker goes
     /// back into `slot` only if it can be reused.
     ///
-    /// A timeout or the worker's death gives a result of class `harness`. Returns `None` if the pool was stopped.
+    /// A timeout or the worker's death gives a result of class `harness`. Returns `None` if the pool was stopped,
+    /// except that an interrupt returns the worker's first [`provisional`] violation, marked as unconfirmed.
     fn run_once(
         &self,
         slot: &mut Option<Worker>,
@@ -415,15 +420,24 @@ impl Pool {
 
         let grace_period = (self.run_timeout / 10).clamp(GRACE_PERIOD_MIN, GRACE_PERIOD_MAX);
         let kill_at = Instant::now() + self.run_timeout + grace_period;
+        let mut violation = None;
         loop {
             let time_left = kill_at.saturating_duration_since(Instant::now());
             match worker.stdout_lines.recv_timeout(time_left.min(STOP_POLL_INTERVAL)) {
                 Ok(ref line) if let Some(text) = line.strip_prefix(activity::PREFIX) => activity::set(text),
+                Ok(ref line) if let Some(result) = provisional::parse(line) => violation = violation.or(Some(result)),
                 Ok(line) => match serde_json::from_str::<Reply>(&line) {
                     Ok(reply) if reply.number == job.number => return Ok(Some(accept_reply(reply, worker, slot))),
                     // The run itself printed this line.
                     _ => worker.append_to_stderr(&line),
                 },
+                Err(_)
+                    if interrupt::happened()
+                        && let Some(result) = violation.take() =>
+                {
+                    let done = FinishedJob::new(job.number, result, worker.stderr_so_far());
+                    return Ok(Some(done.into_unconfirmed(INTERRUPTED_NOTE)));
+                }
                 Err(mpsc::RecvTimeoutError::Timeout) if self.should_stop(stop) => return Ok(None),
                 Err(mpsc::RecvTimeoutError::Timeout) if time_left.is_zero() => {
                     let detail =
