@@ -168,8 +168,10 @@ pub fn select_batch<'a>(
         |number: &u64| other_themes.is_empty() || FIRST_PASS_CYCLE[*number as usize % FIRST_PASS_CYCLE.len()];
     let share_count = (0..=number).filter(is_for_pass).count();
     let shares = FirstPass::new(recordings).shares(subject, share_count);
-    let number_in_lists = number.saturating_sub(shares.len() as u64);
-    match shares.get(share_count - 1) {
+    let number_in_lists = number.saturating_sub(shares.by_plan.len() as u64);
+    match shares.by_plan.get(share_count - 1) {
+        // A procedure's scenario cannot take another procedure's points, but it does not repeat its own meanwhile.
+        None if shares.others_are_behind => select_from_lists(recordings, focus, &other_themes, number_in_lists),
         None => select_from_lists(recordings, focus, &themes, number_in_lists),
         Some(_) if !is_for_pass(&number) => select_from_lists(recordings, focus, &other_themes, number_in_lists),
         Some(share @ &Share { variant, group, .. }) => {

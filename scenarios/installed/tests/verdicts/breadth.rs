@@ -45,15 +45,31 @@ fn no_family_has_expensive_plans() {
         (11, "sweep", 40_000),
         (13, "\"hold\"", 75_000),
     ] {
-        let plan = plan(&folder, seed);
-        assert!(plan.contains(text), "{plan}");
-        folder.write("target/plan.toml", &plan);
-        let found = expect(folder.line("replay target/plan.toml"), 0, &[]);
-        let [events, time_ns] = ["events", "time_ns"].map(|field| found.run()[field].as_u64().unwrap());
-        assert!(events <= events_max, "seed {seed} has {events} events");
-        // The checks after the faults take about 20 of these seconds.
-        assert!(time_ns < 80_000_000_000, "seed {seed} takes {time_ns} simulated nanoseconds");
+        assert_cheap(&folder, seed, text, events_max);
     }
+    // Damage needs three machines with data.
+    let caches =
+        "[node.cache]\ncount = 2\nsetup = 'echo intact > spare'\ncommand = '/here/keeper relay db'\ndamage = ['spare']";
+    let folder = Folder::new(&format!(
+        "[node.db]\ncommand = 'exec /here/keeper serve log'\n{caches}{}",
+        CLIENT.replace("10s", "8s")
+    ));
+    for (seed, text, events_max) in
+        [(17, "failed-call", 90_000), (28, "\"damage\"", 45_000), (112, "\"fill\"", 210_000)]
+    {
+        assert_cheap(&folder, seed, text, events_max);
+    }
+}
+
+fn assert_cheap(folder: &Folder, seed: u64, text: &str, events_max: u64) {
+    let plan = plan(folder, seed);
+    assert!(plan.contains(text), "{plan}");
+    folder.write("target/plan.toml", &plan);
+    let found = expect(folder.line("replay target/plan.toml"), 0, &[]);
+    let [events, time_ns] = ["events", "time_ns"].map(|field| found.run()[field].as_u64().unwrap());
+    assert!(events <= events_max, "seed {seed} has {events} events");
+    // The checks after the faults take about 20 of these seconds.
+    assert!(time_ns < 80_000_000_000, "seed {seed} takes {time_ns} simulated nanoseconds");
 }
 
 #[test]
@@ -91,6 +107,24 @@ fn every_crash_point_gets_a_fault_before_any_gets_its_third() {
         let hit = situation["hit"].as_object().unwrap();
         assert_eq!(situation["total"], hit.len() + items(&situation["never_came"]).count(), "{situation}");
         assert!(hit.values().all(|ways| ways["kill of one"].as_u64().unwrap() <= 2), "{situation}");
+    }
+}
+
+#[test]
+fn a_procedure_repeats_no_crash_point_while_another_has_untried_ones() {
+    let procedure = |name, directories| {
+        format!(
+            "[admin.{name}]\nsteps = [{{ do = 'run', local = true, \
+             command = 'for name in {directories}; do mkdir -p $name; touch $name/new; mv $name/new $name/old; done' }}]\n"
+        )
+    };
+    let tables = procedure("short", "own") + &procedure("long", "a b c d e f g h i j k l m n o p q r s t u v w x y z");
+    let folder =
+        Folder::new(&format!("[node.db]\ncommand = 'exec /here/keeper serve log'\n{tables}[run]\nfaults = ['kill']"));
+    let found =
+        expect(folder.line("run system.toml short --seeds 2..20"), 0, &[Explored("crash point", "admin short")]);
+    for situation in crash_points(&found) {
+        assert!(situation["hit"].as_object().unwrap().values().all(|ways| ways["kill of one"] == 1), "{situation}");
     }
 }
 

@@ -199,7 +199,12 @@ fn a_recording_goes_on_after_a_failure_and_reports_it() {
     let seed = (2..200).find(is_harmless).expect("some aimed plan makes no backup");
     // These commands take the recordings from the cache.
     expect(folder.line(&format!("run system.toml compact --seed {seed}")), 0, &[cut]);
-    assert!(folder.line("run system.toml compact --seed 2").has(Explored("crash point", "admin compact")));
+    // The earlier seeds have the known failure.
+    expect(
+        folder.line(&format!("run system.toml compact --seeds 1..{seed}")),
+        0,
+        &[cut, Explored("crash point", "admin compact")],
+    );
     expect(folder.line("plan system.toml --failed-recording"), 2, &[Says(wording::NO_FAILED_RECORDING)]);
     let folder = Folder::new(&system(""));
     expect(

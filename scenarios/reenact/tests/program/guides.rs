@@ -25,8 +25,7 @@ const DATE: &str = "2026-12-01T23:00:00Z";
 
 /// Options in the pages, each with a cheaper one for the tests. A reader needs the larger budgets, but they change only
 /// numbers in the output. The tests use the options of the page when they write it.
-const CHEAPER: [(&str, &str); 3] = [
-    ("upgrade-rollback --seeds 1..40", "upgrade-rollback --seeds 28..40"),
+const CHEAPER: [(&str, &str); 2] = [
     ("-o lost.toml --budget 1m", "-o lost.toml --budget 20s"),
     ("--old ../before --runs 30", "--old ../before --runs 12"),
 ];

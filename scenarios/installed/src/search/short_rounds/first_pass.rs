@@ -30,6 +30,14 @@ pub struct Share<'a> {
     aims: Vec<Aim<'a>>,
 }
 
+/// The crash points for a scenario's first plans.
+pub struct Shares<'a> {
+    /// One share for each plan, until no point is left that the scenario can reach.
+    pub by_plan: Vec<Share<'a>>,
+    /// Whether the scenario ran out of its own points, and some of the other scenarios' points are still untried.
+    pub others_are_behind: bool,
+}
+
 /// The crash points of one recording run, without those that an earlier queue has.
 struct Queue<'a> {
     variant: &'a Variant,
@@ -66,14 +74,12 @@ impl<'a> FirstPass<'a> {
 
     /// Returns the crash points for the first `count` plans of the scenario with this `subject`. There are fewer shares
     /// if the pass ends before that.
-    pub fn shares(&self, subject: Option<Situation>, count: usize) -> Vec<Share<'a>> {
-        let mut shares = self.own_shares(subject, count);
-        if let Some(subject) = subject
-            && shares.len() < count
-        {
-            shares.extend(self.shares_from_others(subject, count));
+    pub fn shares(&self, subject: Option<Situation>, count: usize) -> Shares<'a> {
+        let own = self.own_shares(subject, count);
+        match subject {
+            Some(subject) if own.len() < count => self.with_shares_from_others(own, subject, count),
+            _ => Shares { by_plan: own, others_are_behind: false },
         }
-        shares
     }
 
     /// Returns up to `count` shares with the points of `subject`, or with all points for `None`.
@@ -99,15 +105,14 @@ impl<'a> FirstPass<'a> {
         shares
     }
 
-    /// Returns the shares that the scenario of `subject` takes from other scenarios within its first `count` plans.
-    fn shares_from_others(&self, subject: Situation, count: usize) -> Vec<Share<'a>> {
+    /// Adds the shares that the scenario of `subject` takes from other scenarios within its first `count` plans.
+    fn with_shares_from_others(&self, mut shares: Vec<Share<'a>>, subject: Situation, count: usize) -> Shares<'a> {
         let situations = self.recordings.variants()[0].situations().iter().copied();
         let subjects = situations.filter(|situation| matches!(situation, Situation::Admin(_) | Situation::Upgrade));
         let scenarios: Vec<_> =
             subjects.map(Some).chain([None]).map(|subject| (subject, self.own_shares(subject, count))).collect();
         let mut untried: Vec<Vec<Aim<'a>>> = (0..self.queues.len()).map(|index| self.aims(index).to_vec()).collect();
 
-        let mut shares = Vec::new();
         for number in 0..count {
             let tried: BTreeSet<_> =
                 scenarios.iter().filter_map(|(_, own)| own.get(number)).flat_map(|own| &own.aims).map(key).collect();
@@ -128,7 +133,7 @@ impl<'a> FirstPass<'a> {
                 }
             }
         }
-        shares
+        Shares { by_plan: shares, others_are_behind: untried.iter().any(|aims| !aims.is_empty()) }
     }
 
     /// Returns a queue's relative share of the plans in the scenario with this `subject`.
@@ -224,8 +229,9 @@ fn one_aim_per_point<'a>(system: &SystemFile, situation: Situation, record: &'a 
     let points: Vec<&FaultPoint> = record.ordered_crash_points().into_iter().chain(record.repeated_writes()).collect();
     let mut ranked = Vec::new();
     for (point, next_crash) in points.into_iter().zip(crashes.iter().cycle()) {
-        // Only a kill is certain to leave the state that this operation produced.
-        let fault = if point.replaces_file || point.is_in_first_call_only { crashes[0] } else { *next_crash };
+        // Only a kill is certain to leave the state that this operation produced, such as a new, empty file.
+        let needs_kill = point.replaces_file || point.is_in_first_call_only || point.event.fact == "file-created";
+        let fault = if needs_kill { crashes[0] } else { *next_crash };
         let occurrences = if point.is_in_first_call_only {
             occurrences_to_crash_at(point, situation)
         } else {

@@ -67,7 +67,7 @@ pub const CAS_SAYS_NO: &str = "says no, although the key had";
 pub const NO_PROOF: &str = "a pass is not a proof";
 pub const EMPTY_LIST: &str = "needs a value";
 pub const HITS_IN_SUMMARY: &str = " crash points (";
-pub const CRASH_POINTS_ON_PAGE: [&str; 3] = ["db: file-renamed state", "kill of one", "not a proof"];
+pub const CRASH_POINTS_ON_PAGE: [&str; 3] = ["db: file-renamed state", "kill of one 1 time", "not a proof"];
 
 // For `dates`.
 pub const FORM_OF_DATE: &str = "write a date such as";
