@@ -109,7 +109,7 @@ fn known_failures_are_reported_and_fail_nothing() {
     let failed = first["failures"].as_array().expect("a list").len();
     let seed = first["failures"][0]["seed"].as_str().expect("a text");
     assert!((1..8).contains(&failed), "{first}");
-    assert_contains(&folder.run(&format!("run system.toml --seed {seed}"), 1), &[wording::SHRINK_FIRST]);
+    assert_contains(&folder.run(&format!("run system.toml --seed {seed} -v"), 1), &[wording::SHRINK_FIRST]);
 
     folder.write("system.toml", &format!("{FRAGILE}known = [{fingerprint}, 'mended*long ago']\n"));
     let text = folder.run("run system.toml --seeds 1..8 --fail-fast --junit runs.xml", 0);

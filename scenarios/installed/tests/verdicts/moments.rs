@@ -55,7 +55,7 @@ fn a_log_shows_only_the_named_machines_and_times() {
 fn open_takes_the_machine_that_has_failed() {
     let nodes = "[node.other]\ncommand = 'exec sleep 1d'\n[node.db]\ncommand = 'mkdir started && exec sleep 1d'";
     let folder = Folder::new(&format!("{nodes}\n[run]\ntime = '2s'\nfaults = ['kill']"));
-    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..8", "--fail-fast", "--jobs", "1"]);
+    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..8", "--fail-fast", "--jobs", "1", "-v"]);
     assert_eq!(status, 1, "{text}");
     let state =
         text.lines().find_map(|line| line.strip_prefix(wording::OPEN_COMMAND)?.split(' ').next_back()).expect(&text);

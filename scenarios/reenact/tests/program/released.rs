@@ -91,7 +91,7 @@ fn a_campaign_continues_in_an_old_corpus() {
     let campaign =
         ["fuzz", "--new-build", "--defect", "tikv-17405", "--seeds", "1..1", "--no-shrink", "--corpus", "corpus"];
     let text = run(&campaign, 1);
-    assert!(text.contains("1 of 1 known failures still exist"), "{text}");
+    assert!(text.contains("1 of 1 saved failures still exist"), "{text}");
 }
 
 #[test]

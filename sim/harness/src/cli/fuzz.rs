@@ -156,6 +156,9 @@ pub struct Args {
     /// Wall-clock time limit for shrinking one failure, in seconds
     #[arg(long, value_name = "S", default_value_t = 60, conflicts_with = "no_shrink")]
     shrink_seconds: u64,
+    /// Also shows what the runs did and checked, and what they never reached
+    #[arg(short, long)]
+    verbose: bool,
     /// Prints one JSON object per line
     #[arg(long)]
     json: bool,
@@ -185,7 +188,7 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let server = args.server.server()?;
     let baseline = args.baseline.open(&source, shard)?;
     interrupt::listen()?;
-    let reporter = Reporter::new(args.json);
+    let reporter = Reporter::new(args.json, args.verbose);
 
     let corpus = Corpus::create(systems, &corpus::resolve_dir(args.corpus.as_deref(), args.system.as_deref()))?;
     let mut reader = Reader::repairing();

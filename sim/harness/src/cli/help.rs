@@ -4,6 +4,8 @@
 
 use clap::Command;
 
+use super::output::terminal;
+
 /// The headings of the command list in `--help`, each with its commands. Commands that a program lacks are skipped.
 const GROUPS: [(&str, &[&str]); 5] = [
     ("First steps", &["init", "test", "run", "doctor"]),
@@ -33,7 +35,8 @@ const HELP_TEMPLATE: &str =
 pub(super) fn with_groups(program: Command) -> Command {
     let program = program.mut_subcommands(hide_developer_parts);
     let list = grouped_command_list(&program);
-    program.before_help(list).help_template(HELP_TEMPLATE)
+    // A width of 0 turns wrapping off.
+    program.term_width(terminal::columns().unwrap_or(0)).before_help(list).help_template(HELP_TEMPLATE)
 }
 
 /// Hides a subcommand from `--help` if it is one of the [`DEVELOPER_COMMANDS`]. Otherwise hides its

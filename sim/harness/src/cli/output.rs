@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `progress` | progress bars |
 //! | `table` | the table of totals that `run` prints |
-//! | `brief` | the short form of those totals, for a system file |
+//! | `brief` | the short form of the totals, and one line per failure |
 //! | `coverage` | the totals of a campaign |
 //! | `any_failure` | the text report of a failure |
 //! | `failure` | released wrappers around `any_failure` that take typed plans |
 //! | `json` | runs and their evidence in `--json` |
 //! | `text` | escapes untrusted text for terminals and CI logs |
+//! | `terminal` | wraps sentences to the terminal |
 //! | `case` | a result as CI servers show it |
 //! | `server`, `junit`, `github` | JUnit files, and GitHub annotations |
 
@@ -24,6 +25,7 @@ mod junit;
 pub mod progress;
 pub mod server;
 pub mod table;
+pub(crate) mod terminal;
 pub mod text;
 
 use std::io::Write;

@@ -76,7 +76,7 @@ fn replay_runs_without_faults_unless_it_bisects() {
 #[test]
 fn a_campaign_runs_the_plan_that_it_keeps_without_faults() {
     let script = Script::new("loses@3 loses@4 loses-after-fault@2");
-    let text = script.output("fuzz s --seeds 3..4 --jobs 1 --no-shrink --corpus c", 1);
+    let text = script.output("fuzz s --seeds 3..4 --jobs 1 --no-shrink --corpus c -v", 1);
     assert_contains(&text, &[&format!("(seed 3)\n  {SAME}"), &format!("(2 seeds)\n  {SAME}")]);
     assert_eq!(calm_runs(&script), ["3"]);
     assert_contains(&script.output("corpus show durable --corpus c", 0), &[&format!("{SAME}safety violation ")]);

@@ -316,7 +316,7 @@ fn an_endless_campaign_shrinks_failures_between_its_runs() {
 #[test]
 fn random_plans_find_a_defect_and_the_report_names_what_they_never_reached() {
     let folder = folder();
-    let args = ["fuzz", "--seeds", "1..300", "--defect", "counter-1", "--corpus", "c", "--shrink-seconds", "1"];
+    let args = ["fuzz", "-v", "--seeds", "1..300", "--defect", "counter-1", "--corpus", "c", "--shrink-seconds", "1"];
     let text = output(folder.path(), &args, 1);
     assert_contains(
         &text,

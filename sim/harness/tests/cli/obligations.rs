@@ -10,7 +10,7 @@ const CANNOT: &str = "cannot be checked: the pattern `<b>` (it matches nothing)\
 fn an_unmet_obligation_is_named_and_keeps_the_status() {
     let script = Script::new("lacking");
     let lines = "\nnot checked: the pattern `<b>` (no run drew it)\ntested 1 of 2 things";
-    for command in ["run -v", "fuzz"] {
+    for command in ["run -v", "fuzz -v"] {
         assert_contains(&script.output(&format!("{command} s --seeds 1..3"), 0), &[lines]);
     }
     assert_contains(&script.output("run s --seeds 1..3", 0), &["not tested yet: the pattern `<b>`; try more seeds"]);
@@ -26,7 +26,7 @@ fn an_unmet_obligation_is_named_and_keeps_the_status() {
 
 #[test]
 fn an_obligation_that_cannot_be_met_gives_status_3_unless_a_run_fails() {
-    for command in ["run -v", "fuzz --no-shrink"] {
+    for command in ["run -v", "fuzz -v --no-shrink"] {
         let command = format!("{command} s --seeds 1..3 --junit j.xml");
         let script = Script::new("lacking against@2");
         assert_contains(&script.output(&command, 3), &[CANNOT]);

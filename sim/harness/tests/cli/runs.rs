@@ -276,7 +276,8 @@ fn a_failure_that_cannot_be_kept_is_printed_with_its_plan() {
     assert_contains(&String::from_utf8_lossy(&run.stderr), &["cannot write kept/"]);
     let text = String::from_utf8_lossy(&run.stdout);
     assert_contains(&text, &["2 runs: 2 safety", "This failure could not be saved."]);
-    let plan = &text[text.find("reenact = 1").expect("the plan follows")..];
+    let plan = &text
+        [text.find("reenact = 1").expect("the plan follows")..text.find("\n scenario ").expect("the totals follow")];
     Plan::<Counter>::parse(plan, &Vocabulary::of::<Counter>()).expect("the plan can be copied");
     assert_eq!(run.status.code(), Some(2));
 }
@@ -305,5 +306,19 @@ fn a_violation_outranks_a_run_without_a_verdict() {
     output(folder.path(), &["replay", "aborts.toml", "fails.toml"], 1);
     output(folder.path(), &["replay", "aborts.toml", "passes.toml"], 3);
     let campaign = ["fuzz", "--plan", "aborts.toml", "--plan", "fails.toml", "--seeds", "1..2", "--no-shrink"];
-    assert_contains(&output(folder.path(), &campaign, 1), &["2: 1 safety failure, 1 without a verdict"]);
+    assert_contains(&output(folder.path(), &campaign, 1), &["2 runs: 1 safety failure, 1 without a verdict"]);
+}
+
+#[test]
+fn a_search_ends_with_its_totals_and_one_line_per_failure() {
+    for (command, last) in [
+        ("run --out o", "(2 runs): scripted shrink o/faults-2.toml"),
+        ("fuzz --no-shrink --corpus c", "(new, 2 seeds): scripted replay c/failures/"),
+    ] {
+        let command = format!("{command} s --seeds 1..3");
+        let text = crate::program::Script::new("loses@2 loses@3").output(&command, 1);
+        let (_, end) = text.split_once("3 runs: 1 pass, 2 safety failures").expect(&text);
+        assert_contains(end.lines().last().expect(&text), &["  FAIL durable: a write is lost ", last]);
+        assert_eq!(crate::program::Script::new("met").output(&command, 0).lines().count(), 2);
+    }
 }

@@ -27,7 +27,7 @@ use crate::{
         },
         exit,
         output::{
-            self, any_failure, counted, coverage, progress,
+            self, any_failure, brief, counted, coverage, progress, terminal,
             text::{continued, guarded, inline},
         },
     },
@@ -41,6 +41,7 @@ use crate::{
 /// Prints everything that `fuzz` writes to standard output: text with a progress bar, or JSON lines with `--json`.
 pub struct Reporter {
     is_json: bool,
+    is_verbose: bool,
     /// The progress bar of the current batch of runs. It stays hidden with `--json`.
     bar: RefCell<ProgressBar>,
     /// The number of runs in this process that failed or had no verdict, without known failures. The bar shows it.
@@ -48,8 +49,8 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    pub fn new(is_json: bool) -> Self {
-        Self { is_json, bar: RefCell::new(ProgressBar::hidden()), failed_runs: Cell::new(0) }
+    pub fn new(is_json: bool, is_verbose: bool) -> Self {
+        Self { is_json, is_verbose, bar: RefCell::new(ProgressBar::hidden()), failed_runs: Cell::new(0) }
     }
 
     /// Prints a remark that does not stop the campaign, for example about a damaged file.
@@ -115,7 +116,7 @@ impl Reporter {
         } else {
             String::new()
         };
-        self.print(&format!("{still_fail} of {replayed} known failures still exist{rest}\n"));
+        self.print(&format!("{still_fail} of {replayed} saved failures still exist{rest}\n"));
     }
 
     /// Shows a progress bar for this number of runs, or a spinner if the number is unknown. Does nothing with `--json`.
@@ -223,8 +224,11 @@ impl Reporter {
         known::warn_about_loose_matches(report.known, report.totals.known.keys());
         if self.is_json {
             self.print_json(&report.to_json(shard));
-        } else {
+        } else if self.is_verbose || report.status == exit::VOID {
+            // Only the long form explains why a campaign proves nothing.
             self.print(&report.to_text());
+        } else {
+            self.print(&report.to_brief_text());
         }
     }
 
@@ -336,12 +340,7 @@ impl FinalReport<'_> {
                 text.push_str(&format!("{}\n", reason.line()));
             }
         }
-        for (_, message) in self.rarer_facts {
-            text.push_str(&format!("{}\n", inline(message)));
-        }
-        if !self.rarer_facts.is_empty() {
-            text.push_str("if that is intended, run at least 1,000 seeds with --update-baseline\n");
-        }
+        text.push_str(&self.rarer_fact_lines());
 
         if !self.overview.failures.is_empty() {
             text.push_str(&format!("\nfailures: {}\n", self.overview.format_counts()));
@@ -353,15 +352,58 @@ impl FinalReport<'_> {
         for (bug, _) in bugs.iter().filter(|(bug, _)| bug.status == Status::Resolved) {
             text.push_str(&describe_resolved_bug(bug));
         }
+        text + &self.early_end_line()
+    }
 
-        if self.status == exit::INTERRUPTED {
-            text.push_str("interrupted: the results so far are kept, and the same command resumes the campaign\n");
-        } else if self.setup_failed {
-            text.push_str(&format!("{SETUP_FAILED}\n"));
-        } else if totals.runs == 0 {
-            text.push_str("nothing ran: this shard has none of the seeds\n");
+    /// Formats the short report for the terminal: the totals, and one line for each open failure.
+    fn to_brief_text(&self) -> String {
+        let Self { totals, overview, .. } = self;
+        let mut text = String::new();
+        if self.status == exit::PASSED {
+            text += &brief::passing_summary(overview.system, totals, self.obligations);
+        } else if totals.runs > 0 {
+            text += &(brief::counts_line(totals) + &brief::notice_lines(overview.system, &totals.evidence));
+        }
+        text += &known::summary_lines(self.known, &totals.known, totals.count(Class::Pass), totals.failed());
+        text += &self.rarer_fact_lines();
+
+        let bugs = overview.distinct_bugs();
+        for (bug, _) in bugs.iter().filter(|(bug, _)| bug.status == Status::Resolved) {
+            text += &describe_resolved_bug(bug);
+        }
+        if !overview.failures.is_empty() {
+            text += &format!("failures: {}\n", overview.format_counts());
+        }
+        let mut text = terminal::fit(&text);
+        for (bug, plan_count) in bugs.iter().filter(|(bug, _)| bug.status.is_open()) {
+            let failure = &bug.failure;
+            let frequency = format!("{}, {}", bug.status.as_str(), describe_frequency(overview, bug, *plan_count));
+            let next = failure.reproduce_command().unwrap_or_else(|| failure.missing_plan_note());
+            text += &brief::failure_line(failure.record.class, &failure.record.label(), &frequency, &next);
+        }
+        text + &self.early_end_line()
+    }
+
+    /// Returns the lines about the kinds of facts that became much rarer than in the baseline.
+    fn rarer_fact_lines(&self) -> String {
+        let mut text: String = self.rarer_facts.iter().map(|(_, message)| inline(message) + "\n").collect();
+        if !self.rarer_facts.is_empty() {
+            text.push_str("if that is intended, run at least 1,000 seeds with --update-baseline\n");
         }
         text
+    }
+
+    /// Returns the line that says why the campaign ended early, or an empty string if it did not.
+    fn early_end_line(&self) -> String {
+        if self.status == exit::INTERRUPTED {
+            "interrupted: the results so far are kept, and the same command resumes the campaign\n".to_owned()
+        } else if self.setup_failed {
+            format!("{SETUP_FAILED}\n")
+        } else if self.totals.runs == 0 {
+            "nothing ran: this shard has none of the seeds\n".to_owned()
+        } else {
+            String::new()
+        }
     }
 }
 
@@ -369,14 +411,7 @@ impl FinalReport<'_> {
 /// known. `plan_count` is the number of saved plans that look like the same bug.
 fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u64) -> String {
     let record = &bug.failure.record;
-    let seeds = counted(bug.count, "seed");
-    let with_same_fingerprint =
-        overview.failures.iter().filter(|other| other.failure.record.fingerprint == record.fingerprint).count();
-    let frequency = if with_same_fingerprint == 1 {
-        seeds
-    } else {
-        format!("{}; the fingerprint has {seeds}", counted(plan_count, "plan"))
-    };
+    let frequency = describe_frequency(overview, bug, plan_count);
     let mut text = format!(
         "{} {} ({frequency})\n{}  {}\n",
         bug.status.as_str(),
@@ -396,6 +431,19 @@ fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u
         text.push_str(&format!("  {advice}"));
     }
     text
+}
+
+/// Says how often a failure occurred. `plan_count` is the number of saved plans that look like the same bug.
+fn describe_frequency(overview: &Overview, bug: &ClassifiedFailure, plan_count: u64) -> String {
+    let record = &bug.failure.record;
+    let seeds = counted(bug.count, "seed");
+    let with_same_fingerprint =
+        overview.failures.iter().filter(|other| other.failure.record.fingerprint == record.fingerprint).count();
+    if with_same_fingerprint == 1 {
+        seeds
+    } else {
+        format!("{}; the fingerprint has {seeds}", counted(plan_count, "plan"))
+    }
 }
 
 /// Formats a resolved failure for the campaign's final report, with the statistical evidence that it is fixed.

@@ -12,7 +12,7 @@ use crate::{
         called,
         campaign::{interrupt, pool::FinishedJob, save::FailureFiles},
         output::{
-            progress,
+            progress, terminal,
             text::{BAR, continued, guarded, inline},
         },
     },
@@ -175,21 +175,7 @@ fn append_stderr(text: &mut String, stderr: &str) {
 /// Escapes control characters in the text, and wraps it at spaces into lines of at most [`WRAP_WIDTH`] characters. A
 /// longer word is not split.
 fn wrap(text: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    for line in text.lines().map(inline) {
-        let mut current = String::new();
-        for word in line.split(' ') {
-            if !current.is_empty() && current.chars().count() + word.chars().count() >= WRAP_WIDTH {
-                lines.push(std::mem::take(&mut current));
-            }
-            if !current.is_empty() {
-                current.push(' ');
-            }
-            current.push_str(word);
-        }
-        lines.push(current);
-    }
-    lines
+    text.lines().flat_map(|line| terminal::wrap(&inline(line), WRAP_WIDTH)).collect()
 }
 
 /// Appends a title and the indented, escaped `lines` to a report. Appends nothing if there are no lines.
@@ -324,11 +310,18 @@ pub fn replay_and_shrink_commands(system: &AnySystem, plan: &Path) -> String {
 /// Returns the lines that end a failure report in the terminal: commands to replay, shrink and inspect the saved
 /// failure, and the paths of its reports.
 pub fn follow_up_commands(system: &AnySystem, class: Class, files: &FailureFiles) -> String {
+    let is_complete = true;
+    follow_up_lines(system, class, files, is_complete)
+}
+
+/// Returns the lines of [`follow_up_commands`]. Unless `is_complete` is set, it leaves out `shrink`, `open`, and the
+/// text report if there is a page.
+pub(crate) fn follow_up_lines(system: &AnySystem, class: Class, files: &FailureFiles, is_complete: bool) -> String {
     let command = |title: &str, name: &str, file: &Path| {
         format!("{title:<10} {} {name} {}\n", system.command, inline(&called::word(file)))
     };
     let mut text = command("Reproduce:", "replay", &files.plan);
-    if class.is_violation() {
+    if class.is_violation() && is_complete {
         text += &command("Shrink:", "shrink", &files.plan);
     }
     if system.backend.can_enter() && class.is_violation() {
@@ -338,12 +331,14 @@ pub fn follow_up_commands(system: &AnySystem, class: Class, files: &FailureFiles
         let replay = command("Debug:", "replay", &files.plan);
         text += &format!("{} --stop-at {time}    # prints the gdb command\n", replay.trim_end());
     }
-    if let Some(state) = &files.state {
+    if let Some(state) = &files.state
+        && is_complete
+    {
         text += &command("Open:", "open", state);
     }
 
     // "Report" names the HTML report if there is one. The text report is then listed as "Details".
-    if files.page.is_some() {
+    if files.page.is_some() && is_complete {
         text += &format!("Details:   {}\n", inline(&files.report.to_string_lossy()));
     }
     let report = files.page.as_ref().unwrap_or(&files.report);

@@ -1,15 +1,16 @@
-//! The short summary that `run` prints for a system file without `--verbose`: the result, and what the runs left
-//! unchecked.
+//! The short summary that ends `run` and `fuzz` without `--verbose`: the result, what the runs left unchecked, and one
+//! line for each distinct failure.
 
 use crate::{
     any::AnySystem,
     cli::{
-        campaign::tally::Tally,
+        campaign::coverage::Totals,
         output::{counted, coverage, text::inline},
     },
     evidence::{Ending, Evidence, Row, Term},
     explored,
     obligations::{self, Obligation, ObligationState},
+    verdict::Class,
 };
 
 /// The maximum number of "not checked" lines in the short summary. The last one counts the rest.
@@ -21,14 +22,21 @@ const UNMET_SHOWN: usize = 3;
 
 /// Returns the short summary of runs that passed: their counts, the crash points that they hit, the things that they
 /// could not check, and the parts of the system file that no run exercised.
-pub(crate) fn passing_summary(system: &AnySystem, tally: &Tally, obligations: &[Obligation]) -> String {
-    let mut text = counts_line(tally);
-    if let Some(sentence) = explored::brief_summary(&tally.totals.explored()) {
+pub(crate) fn passing_summary(system: &AnySystem, totals: &Totals, obligations: &[Obligation]) -> String {
+    let mut text = counts_line(totals);
+    if let Some(sentence) = explored::brief_summary(&totals.explored()) {
         text += &sentence;
         text += "\n";
     }
-    text += &notice_lines(system, &tally.totals.evidence);
-    text + &not_checked_lines(system, &tally.totals.evidence) + &not_tested_line(tally, obligations)
+    text += &notice_lines(system, &totals.evidence);
+    text + &not_checked_lines(system, &totals.evidence) + &not_tested_line(totals, obligations)
+}
+
+/// Returns the line for one distinct failure at the end of the output. `frequency` says how often it occurred, and
+/// `next` is the command to run next.
+pub(crate) fn failure_line(class: Class, label: &str, frequency: &str, next: &str) -> String {
+    let heading = if class.is_violation() { "FAIL" } else { "NO VERDICT" };
+    format!("  {heading} {} ({frequency}): {}\n", inline(label), inline(next))
 }
 
 /// Returns a line for each distinct log message that the user must see, such as the reason for an excused exit.
@@ -68,14 +76,14 @@ fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
 
 /// Returns the "not tested yet" line, which names the parts of the system file (`obligations`) that no run exercised.
 /// The line begins with the kinds of faults that were injected. It is empty if every part was exercised.
-fn not_tested_line(tally: &Tally, obligations: &[Obligation]) -> String {
+fn not_tested_line(totals: &Totals, obligations: &[Obligation]) -> String {
     let unmet: Vec<&Obligation> =
         obligations.iter().filter(|obligation| obligation.state != ObligationState::Met).collect();
     if unmet.is_empty() {
         return String::new();
     }
 
-    let mut faults: Vec<String> = tally.total().faults.into_keys().collect();
+    let mut faults: Vec<String> = totals.faults.keys().cloned().collect();
     // Leave out faults that tested nothing, such as a full disk that made no call fail.
     faults.retain(|kind| unmet.iter().all(|obligation| obligation.term != Term::new(Term::FAULT, &[kind])));
     let mut text = String::new();
@@ -87,10 +95,10 @@ fn not_tested_line(tally: &Tally, obligations: &[Obligation]) -> String {
 }
 
 /// Returns the line that counts the runs by verdict, and says how many client operations succeeded.
-pub(crate) fn counts_line(tally: &Tally) -> String {
-    let runs = counted(tally.total().runs, "run");
-    let classes = coverage::class_counts(&tally.totals);
-    format!("{runs}: {classes}{}; `-v` shows more\n", operations_clause(&tally.totals.evidence))
+pub(crate) fn counts_line(totals: &Totals) -> String {
+    let runs = counted(totals.runs, "run");
+    let classes = coverage::class_counts(totals);
+    format!("{runs}: {classes}{}; `-v` shows more\n", operations_clause(&totals.evidence))
 }
 
 /// Returns a clause such as "; 90 of 100 operations succeeded", or an empty string if clients did nothing. It matters

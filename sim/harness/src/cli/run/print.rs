@@ -11,9 +11,10 @@ use super::{
 use crate::{
     cases::{RETRIED_CASE, TEST_CHECKER},
     cli::{
+        called,
         campaign::{exit_status::InconclusiveReason, interrupt, known, planned::SETUP_FAILED, tally::Tally},
         exit, input,
-        output::{self, any_failure, brief, case::Case, counted, table, text},
+        output::{self, any_failure, brief, case::Case, counted, table, terminal, text},
         test::TestConclusion,
     },
     evidence::{Evidence, Row, released},
@@ -74,29 +75,36 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
     let system = jobs.tested.system;
     let tests_system = matches!(jobs.kind, RunKind::System);
     let has_system_file = tests_system && system.needs_system_file;
-    if has_system_file && *status == exit::PASSED && !jobs.args.verbose {
-        let brief = brief::passing_summary(system, &results.tally, &summary.obligations);
-        output::print(&(brief + &tolerated_failure_lines(jobs, summary)));
+    let is_brief = has_system_file && !jobs.args.verbose;
+    let totals = &results.tally.totals;
+    if is_brief && *status == exit::PASSED {
+        let brief = brief::passing_summary(system, totals, &summary.obligations);
+        output::print(&terminal::fit(&(brief + &tolerated_failure_lines(jobs, summary))));
         return;
     }
 
-    let failures = results.failures.values().filter(|failure| !failure.is_known()).collect();
-    if has_system_file && *status == exit::VIOLATION {
-        print_failures(failures, has_system_file);
-        let totals = if jobs.args.verbose {
-            table.to_owned()
-        } else {
-            brief::counts_line(&results.tally)
-                + &brief::notice_lines(system, &results.tally.totals.evidence)
-                + &tolerated_failure_lines(jobs, summary)
-        };
-        output::print(&format!("\n{totals}"));
+    let mut totals_text = if is_brief && *status == exit::VIOLATION {
+        brief::counts_line(totals)
+            + &brief::notice_lines(system, &totals.evidence)
+            + &tolerated_failure_lines(jobs, summary)
     } else {
-        output::print(&format!("{}{table}", if tests_system { "\n" } else { "" }));
-        if assessment.inconclusive_reasons.contains(&InconclusiveReason::NothingChecked) && *status == exit::VOID {
-            output::print(NOTHING_CHECKED_ADVICE);
-        }
-        print_failures(failures, has_system_file);
+        table.to_owned()
+    };
+    if assessment.inconclusive_reasons.contains(&InconclusiveReason::NothingChecked) && *status == exit::VOID {
+        totals_text += NOTHING_CHECKED_ADVICE;
+    }
+
+    // The totals of a user's test suite list its failing cases, which the reports then explain.
+    if !tests_system {
+        output::print(&totals_text);
+    }
+    let groups = group_by_fingerprint(results.failures.values().filter(|failure| !failure.is_known()).collect());
+    for (position, (failure, count)) in groups.iter().enumerate() {
+        print_failure(jobs, failure, *count, position < FAILURES_IN_FULL);
+    }
+    if tests_system {
+        let lines: String = groups.iter().map(|(failure, count)| closing_line(failure, *count)).collect();
+        output::print(&format!("\n{}{lines}", terminal::fit(&totals_text)));
     }
 
     if interrupt::happened() {
@@ -170,12 +178,16 @@ fn known_failure_counts(jobs: &Jobs<'_>, summary: &Summary) -> BTreeMap<String, 
     counts
 }
 
-/// Prints the first failure of each fingerprint, with the commands that reproduce it. Violations come before runs
-/// without a verdict. With `has_system_file`, it also says how to accept a violation as a known failure.
-fn print_failures(failures: Vec<&FailedRun>, has_system_file: bool) {
-    for (position, (failure, count)) in group_by_fingerprint(failures).into_iter().enumerate() {
-        print_failure(failure, count, position < FAILURES_IN_FULL, has_system_file);
-    }
+/// Returns the line below the totals for a failure that `count` runs had, with the command to run next.
+fn closing_line(FailedRun { plan, done, files, .. }: &FailedRun, count: usize) -> String {
+    let verdict = &done.result.verdict;
+    let (label, command) =
+        if verdict.class.is_violation() { (&verdict.fingerprint, "shrink") } else { (&verdict.check, "replay") };
+    let next = match files {
+        Ok(files) => format!("{} {command} {}", plan.system.command, called::word(&files.plan)),
+        Err(_) => "not saved".to_owned(),
+    };
+    brief::failure_line(verdict.class, label, &counted(count as u64, "run"), &next)
 }
 
 /// Returns the first failure of each fingerprint with the number of runs that had it, violations first.
@@ -193,13 +205,19 @@ fn group_by_fingerprint(mut failures: Vec<&FailedRun>) -> Vec<(&FailedRun, usize
 }
 
 /// Prints one failure that `count` runs had, followed by the commands that replay and shrink it. `in_full` adds the
-/// report and the explanation. `has_system_file` adds advice on accepting it as a known failure.
-fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_file: bool) {
+/// report and the explanation.
+fn print_failure(jobs: &Jobs<'_>, failure: &FailedRun, count: usize, in_full: bool) {
+    let tests_system = matches!(jobs.kind, RunKind::System);
+    let has_system_file = tests_system && jobs.tested.system.needs_system_file;
+    let is_complete = jobs.args.verbose || !has_system_file;
     let FailedRun { plan, done, .. } = failure;
     let result = &done.result;
     let class = result.verdict.class;
     let report = if in_full {
         any_failure::short_report(plan, result, &done.stderr) + &any_failure::involved_operations(done)
+    } else if class.is_violation() && !is_complete && failure.files.is_ok() {
+        // The line below the totals says as much.
+        return;
     } else if class.is_violation() {
         let outcome = any_failure::outcome_label(class, &result.verdict.check);
         format!("{outcome}: {}\n", text::inline(&result.verdict.fingerprint))
@@ -216,20 +234,20 @@ fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_fi
 
     let mut text =
         if in_full { any_failure::format_explanation(plan, result, failure.run_experiments()) } else { String::new() };
-    if count > 1 {
+    if count > 1 && is_complete {
         text += &format!("{count} runs failed the same way.\n");
     }
-    text += &match saved_failure_commands(failure) {
-        Some(commands) => commands,
-        None => text::guarded(&format!("This failure could not be saved. Its plan:\n\n{plan}\n")),
+    text += &match &failure.files {
+        Ok(files) => any_failure::follow_up_lines(plan.system, class, files, is_complete),
+        Err(_) => text::guarded(&format!("This failure could not be saved. Its plan:\n\n{plan}\n")),
     };
     if class.is_violation() && has_system_file {
         // If the plan has several possible causes, the fingerprint alone would also accept other bugs.
         let needs_cause = plan.possible_causes(result).is_some_and(|candidates| !candidates.is_empty());
-        if needs_cause {
-            text += known::SHRINK_FIRST_ADVICE;
-        } else {
+        if !needs_cause {
             text += &known::accept_advice(&result.verdict.fingerprint, &[]);
+        } else if is_complete {
+            text += known::SHRINK_FIRST_ADVICE;
         }
     }
     output::print(&text);
