@@ -116,7 +116,7 @@ fn commands_show_the_summary_of_the_system() {
     let line = summary("run system.toml --seed 1");
     assert_eq!(summary("fuzz system.toml --seeds 1"), line);
     folder.write("plan.toml", &folder.run("plan system.toml --seed 1", 0));
-    for arguments in ["run system.toml --seed 1 -v", "fuzz system.toml --seeds 1", "replay plan.toml"] {
+    for arguments in ["run system.toml --seed 1 -v", "fuzz system.toml --seeds 1 -v", "replay plan.toml"] {
         assert_contains(&folder.run(arguments, 0), &[&line]);
     }
     assert_eq!(folder.read("summary.md").matches(&line).count(), 4);
@@ -312,7 +312,7 @@ fn a_report_shows_the_events_of_its_key_and_a_way_into_the_run() {
     let server = "[node.db]\ncommand = '/here/keeper serve log --loses'";
     let client = "[client]\nwrite = '/here/keeper set db $KEY $VALUE'\ndump = '/here/keeper dump db'";
     let folder = Folder::new(&format!("{server}\n{client}\n[run]\ntime = '2s'\nfaults = ['kill']"));
-    let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
+    let (status, text) = folder.run(&["run", "system.toml", "--seed", "1", "-v"]);
     let line = text.lines().find_map(|line| line.strip_prefix("Look:")).expect(&text);
     let words: Vec<&str> = line.split_whitespace().skip_while(|word| *word != "enter").collect();
     shows((status, one_line(&text)), 1, &["what happened to the value", "client sends it", "it prints an entry for"]);

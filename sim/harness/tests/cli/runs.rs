@@ -318,7 +318,10 @@ fn a_search_ends_with_its_totals_and_one_line_per_failure() {
         let command = format!("{command} s --seeds 1..3");
         let text = crate::program::Script::new("loses@2 loses@3").output(&command, 1);
         let (_, end) = text.split_once("3 runs: 1 pass, 2 safety failures").expect(&text);
-        assert_contains(end.lines().last().expect(&text), &["  FAIL durable: a write is lost ", last]);
+        assert_contains(
+            end.lines().find(|line| line.contains("FAIL")).expect(&text),
+            &["  FAIL durable: a write is lost ", last],
+        );
         assert_eq!(crate::program::Script::new("met").output(&command, 0).lines().count(), 2);
     }
 }
