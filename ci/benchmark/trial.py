@@ -102,7 +102,11 @@ class Trial:
         """Prepares the directory with the files of `reenact init`, and returns the system file."""
         directory = self.prepare()
         self.reenact("init", system, directory=directory)
-        return directory / f"{system}.toml"
+        file = directory / f"{system}.toml"
+        # The benchmark searches for bugs that the shipped files accept, and on all disk models.
+        text = re.sub(r"(?ms)^known = \[.*?\]$\n", "", file.read_text())
+        file.write_text(text.replace('\ndisk = "ext4"\n', '\ndisk = ["ext4", "ext4", "rough", "posix"]\n'))
+        return file
 
     def configure(self, file: Path) -> None:
         file.write_text(self.contender.configure(file.read_text()))

@@ -340,11 +340,30 @@ pub fn stable_cause(line: &str) -> String {
 pub fn without_numbers(lines: &str) -> String {
     let mask_line = |line| {
         let message = Some(log_message(line)).filter(|message| !message.is_empty()).unwrap_or_else(|| line.to_owned());
-        let words = message.split_whitespace().map(|word| if word.contains(char::is_numeric) { "#" } else { word });
-        let words = words.skip_while(|word| *word == "#" || is_date_word(word.trim_matches('[')));
-        words.collect::<Vec<_>>().join(" ")
+        let is_timestamp =
+            |word: &&str| word.contains(char::is_numeric) || *word == "#" || is_date_word(word.trim_matches('['));
+        message.split_whitespace().skip_while(is_timestamp).map(mask_number).collect::<Vec<_>>().join(" ")
     };
     display_line(&lines.lines().map(mask_line).collect::<Vec<_>>().join("\n"))
+}
+
+/// Replaces a word that contains a digit with `#`. It keeps brackets and quotes balanced, as in `[Errno #]`.
+fn mask_number(word: &str) -> String {
+    if !word.contains(char::is_numeric) {
+        return word.to_owned();
+    }
+    let mut masked = String::new();
+    for character in word.chars() {
+        if "()[]{}\"'`".contains(character) {
+            masked.push(character);
+        } else if !masked.contains('#') {
+            masked.push('#');
+        }
+        if ["()", "[]", "{}", "\"\"", "''", "``"].iter().any(|pair| masked.ends_with(pair)) {
+            masked.truncate(masked.len() - 2);
+        }
+    }
+    masked
 }
 
 /// Whether `word` is a month, a weekday or a time zone as they appear in log timestamps.
@@ -395,6 +414,11 @@ fn log_message(line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn masked_numbers_keep_their_brackets() {
+        assert_eq!(without_numbers("OSError: [Errno 28] in 'a1' (2 of f1(x))"), "OSError: [Errno #] in '#' (# of #)");
+    }
 
     /// Returns the text that a fingerprint would contain for a program that printed `log` and then exited.
     fn cause_in_log(log: &str) -> String {

@@ -28,6 +28,7 @@ pub mod images;
 pub mod kernel;
 mod keys;
 pub mod knobs;
+mod known;
 pub mod machines;
 mod node;
 pub mod obligations;
@@ -112,6 +113,8 @@ pub struct ParsedSystem {
     pub alarms: Vec<String>,
     /// The entries of `known`, which match the failures that the user already knows about.
     pub known: Vec<harness::system::KnownEntry>,
+    /// The `resembles` entries of `known`, which add a note to a failure without accepting it.
+    pub known_hints: Vec<harness::system::KnownEntry>,
     /// Whether random plans inject faults. It is false with `faults = []`, and for a test without servers.
     pub has_faults: bool,
     /// The search features that the `without` key turns off.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `backend` | implements `Backend`, mostly by forwarding to the other modules |
 //! | `explain` | adds explanations to the report of a failure |
+//! | `known` | confirms with control runs that a failure is the bug that a `known` entry describes |
 //! | `shrink` | proposes smaller versions of a failing plan |
 //! | `faults` | lists the faults that a failing run injected, and builds plans with a subset of them |
 //! | `regression` | decides whether a saved plan's pass on a later build means that its bug is fixed |
@@ -16,6 +17,7 @@ mod backend;
 pub mod explain;
 mod faults;
 mod functions;
+mod known;
 pub mod regression;
 mod scenarios;
 pub mod shrink;
@@ -141,10 +143,6 @@ impl System for Installed {
 
     fn left_out() -> Vec<LeftOut> {
         omitted_steps(&[])
-    }
-
-    fn identifies_cause(fact: &str, field: &str) -> bool {
-        explain::cause::identifies_file_operation(fact, field)
     }
 
     fn timeline_facts() -> &'static [&'static str] {

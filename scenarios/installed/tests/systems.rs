@@ -147,7 +147,11 @@ fn no_known_failure_switches_off_a_check() {
     for file in ["systems", "systems/safe"].into_iter().flat_map(files_of) {
         let text = fs::read_to_string(&file).expect("the file is text");
         let entries = text.split("\nknown = [").skip(1).map(|rest| rest.split("]\n").next().unwrap_or(rest));
-        for entries in entries {
+        for line in entries.flat_map(str::lines) {
+            // Hints accept nothing, and an aimed fault is a cause.
+            let accepted = line.split("resembles = ").next().unwrap_or(line);
+            let has_aimed_fault = |entry: &&str| entry.contains(" when caused by ") && entry.contains(" at ");
+            let entries: String = accepted.split_inclusive('"').filter(|entry| !has_aimed_fault(entry)).collect();
             assert!(!CHECKS.iter().any(|check| entries.contains(check)), "{}: name a cause: {entries}", file.display());
         }
     }

@@ -79,6 +79,14 @@ pub struct RunResult {
     /// The writes that each power loss dropped. Empty unless [`RunOptions::losses`](crate::RunOptions::losses) is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<PowerLoss>,
+    /// The `caused by` parts of the `known` entry that accepts the failure, which control runs confirmed.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confirmed_causes: Vec<String>,
+    /// A sentence for each known bug that the failure matches or resembles.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<String>,
 }
 
 /// The detailed account of a failing run for its report: the full timeline, and what happened to the failure's subject

@@ -38,7 +38,8 @@ pub const RUN_TIMEOUT: &str = "run-timeout";
 pub const DISK_SPACE: &str = "disk-space";
 
 /// The [`Verdict::check`] of a run that proves nothing, because none of its plan's faults had any effect.
-pub(crate) const FAULTS_TOOK_EFFECT: &str = "faults-took-effect";
+#[doc(hidden)]
+pub const FAULTS_TOOK_EFFECT: &str = "faults-took-effect";
 
 /// Controls what a run checks and records. Only `redraw` and `losses` change what happens in the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

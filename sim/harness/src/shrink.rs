@@ -19,7 +19,7 @@ pub mod times;
 pub use self::steps::without_step;
 
 use crate::{
-    plan::{Plan, Vocabulary},
+    plan::{Plan, Vocabulary, When},
     system::System,
 };
 
@@ -95,6 +95,8 @@ pub struct Search<'a, S: System> {
     next_reduction: usize,
     /// Whether the current pass over the simplifications made enough progress to start again from the first round.
     has_improved: bool,
+    /// The conditions of steps that must not be relaxed, as pairs of a fact and one of its fields.
+    kept_fields: Vec<(String, String)>,
 }
 
 impl<'a, S: System> Search<'a, S> {
@@ -109,7 +111,18 @@ impl<'a, S: System> Search<'a, S> {
             round: 0,
             next_reduction: 0,
             has_improved: false,
+            kept_fields: Vec::new(),
         }
+    }
+
+    /// Keeps each field in the steps' conditions for which `is_kept(fact, field)` is true.
+    pub(crate) fn keeping_fields(mut self, is_kept: impl Fn(&str, &str) -> bool) -> Self {
+        for step in &self.original.steps {
+            let When::On(on) = &step.when else { continue };
+            let fields = on.fields.keys().filter(|field| is_kept(&on.fact, field));
+            self.kept_fields.extend(fields.map(|field| (on.fact.clone(), field.clone())));
+        }
+        self
     }
 
     /// Returns the smallest failing plan so far.
@@ -201,7 +214,7 @@ impl<'a, S: System> Search<'a, S> {
     fn reductions(&self) -> Vec<Reduction<S>> {
         let mut reductions = steps::removals(&self.best);
         reductions.extend(settings::reductions(&self.best));
-        reductions.extend(steps::field_simplifications(&self.best));
+        reductions.extend(steps::field_simplifications(&self.best, &self.kept_fields));
         reductions.extend(times::reductions(&self.best));
 
         reductions.retain(|reduction| {

@@ -43,6 +43,8 @@ use crate::{
 pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
 
 #[doc(hidden)]
+#[doc(hidden)]
+pub use crate::cli::campaign::known::FaultLabel;
 pub use crate::cli::campaign::known::{KnownEntry, always_accepts, may_accept};
 pub use named::Named;
 pub use planners::{FalliblePlanner, Planner, Unplanned};
@@ -137,14 +139,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     fn fact_in_words(fact: &Self::Fact) -> Option<String> {
         let _ = fact;
         None
-    }
-
-    /// Whether shrinking must keep this field in the condition of a step that waits for `fact`, because it tells one
-    /// bug from another.
-    #[doc(hidden)]
-    fn identifies_cause(fact: &str, field: &str) -> bool {
-        let _ = (fact, field);
-        false
     }
 
     /// Hashes a fact for the trace. The hash must not depend on memory addresses or on the build.

@@ -198,12 +198,25 @@ impl Args {
         }
 
         let names: Vec<&str> = files.iter().map(|(file, _)| file.as_str()).collect();
-        output::print(&format!("wrote {}\nnext: {command} run {name}.toml --seeds 1..3\n", names.join(", ")));
+        let arguments = template.first_run_arguments();
+        output::print(&format!("wrote {}\nnext: {command} run {name}.toml {arguments}\n", names.join(", ")));
         Ok(exit::PASSED)
     }
 }
 
 impl Template {
+    /// Returns the arguments of the `run` command that `init` suggests. Files with many admin tables have as many
+    /// scenarios, so they get only `faults`, with the seeds that fit into two CPU minutes on a slow host.
+    fn first_run_arguments(&self) -> &'static str {
+        match self.name {
+            "redis" | "valkey" => "faults --seeds 1..20",
+            "etcd" => "faults --seeds 1..10",
+            "nats" => "faults --seeds 1..6",
+            "postgres" => "faults --seeds 1..4",
+            _ => "--seeds 1..3",
+        }
+    }
+
     /// Returns the name and contents of each file that `init` writes, starting with the system file. Adds the
     /// `reenact.py` module if a script imports it.
     ///
@@ -250,7 +263,10 @@ fn with_date(text: &str, existing_text: &str) -> String {
 
 /// Rewrites the contents of a redis template file for valkey, by replacing program and file names.
 fn redis_to_valkey(text: &str) -> String {
-    let text = text.replace("redis", "valkey").replace("Redis", "Valkey").replace(" cluster.py", " valkey-cluster.py");
+    // Links to findings must keep their anchors.
+    let rename = |word: &str| if word.contains(".md#") { word.to_owned() } else { word.replace("redis", "valkey") };
+    let text: String = text.split_inclusive(char::is_whitespace).map(rename).collect();
+    let text = text.replace("Redis", "Valkey").replace(" cluster.py", " valkey-cluster.py");
     // In valkey's Lua scripts, the `redis` object is called `server`, not `valkey`.
     text.replace("valkey.call(", "server.call(").replace("valkey.register_function(", "server.register_function(")
 }

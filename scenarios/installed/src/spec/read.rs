@@ -11,12 +11,12 @@ use machine::disk::DiskModel;
 use super::{
     Client, Installed, Limits, MACHINES_MAX, ParsedSystem, SystemFile, aliases, choices, client, container, date,
     declared::Registry,
-    faults, keys, node, operations,
+    faults, keys, known, node, operations,
     operator::Operator,
     paths::Paths,
     settings::{read_list, read_patterns},
     steps,
-    test::{self, Test},
+    test::Test,
     workloads,
 };
 
@@ -168,6 +168,7 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
     };
 
     let node_kinds: Vec<&str> = nodes.iter().map(|node| node.kind.as_str()).collect();
+    let known = known::read(run_key("known"), test.as_ref())?;
     let mut system = ParsedSystem {
         text: text.to_owned(),
         directory: directory.to_owned(),
@@ -184,7 +185,8 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
         has_faults: !is_standalone_test
             && (run_key("faults").is_none() || !read_patterns(run_key("faults"))?.is_empty()),
         disabled_search_parts: read_list(run_key("without"), aliases::read_search_part)?,
-        known: test::parse_known_entries(test.as_ref(), &read_patterns(run_key("known"))?),
+        known: known.accepted,
+        known_hints: known.hints,
         date_ns: date::read(run_key("date"))?,
         nodes,
         client,

@@ -144,10 +144,15 @@ pub fn read_scalar(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
 /// Parses an optional key that holds one string or a list of strings, usually patterns such as `alarms`. Rejects blank
 /// strings, which would match everything.
 pub fn read_patterns(spot: Option<Spot<'_, '_>>) -> Result<Vec<String>, PlanError> {
-    read_list(spot, |item| match item.text("a text")? {
-        text if text.trim().is_empty() => Err(item.wrong_value("an empty text matches everything")),
+    read_list(spot, read_pattern)
+}
+
+/// Parses a string that must not be blank.
+pub fn read_pattern(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
+    match spot.text("a text")? {
+        text if text.trim().is_empty() => Err(spot.wrong_value("an empty text matches everything")),
         text => Ok(text.to_owned()),
-    })
+    }
 }
 
 /// Parses each item of an optional list with `read_item`. A single string counts as a list of one item, and an absent

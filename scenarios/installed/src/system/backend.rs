@@ -23,6 +23,7 @@ use harness::{
 
 use super::{
     explain::{self, cause, script},
+    known,
     regression::{needs, rebase, settings},
     shrink::{self, anchors, delays, rounds},
 };
@@ -39,7 +40,12 @@ fn system_file(setup: &AnyPlan) -> &SystemFile {
 
 impl Backend for Installed {
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
-        run::run_plan(&plan.typed(), options, limit)
+        let plan = plan.typed();
+        let mut result = run::run_plan(&plan, options, limit);
+        let mut control_options = RunOptions::default();
+        control_options.without_checks.clone_from(&options.without_checks);
+        known::identify(&plan, &mut result, &|control| run::run_plan(control, &control_options, limit));
+        result
     }
 
     fn read_system_file(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
@@ -186,6 +192,14 @@ impl Backend for Installed {
 
     fn possible_causes(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
         Some(cause::possible_causes(&plan.typed(), result))
+    }
+
+    fn suggested_cause(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+        cause::suggested_cause(&plan.typed(), result)
+    }
+
+    fn identifies_cause(&self, fact: &str, field: &str) -> bool {
+        cause::identifies_file_operation(fact, field)
     }
 
     fn shrink_shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {

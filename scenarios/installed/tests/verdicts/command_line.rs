@@ -175,6 +175,9 @@ fn init_writes_whole_systems_and_replaces_nothing() {
     let list = Folder::new("").run("init", 0);
     let names: Vec<&str> = list.lines().map_while(|line| line.split_whitespace().next()).collect();
     assert!(names.contains(&"etcd") && names.contains(&"valkey-cluster"), "{list}");
+    let headings = include_str!("../../../../FINDINGS.md").lines().filter_map(|line| line.split_once("## "));
+    let anchors: Vec<String> =
+        headings.map(|(_, title)| format!("#{}", title.to_lowercase().replace('\'', "").replace(' ', "-"))).collect();
     for name in names {
         let folder = Folder::new("");
         folder.run(&format!("init {name}"), 0);
@@ -185,7 +188,12 @@ fn init_writes_whole_systems_and_replaces_nothing() {
         for script in words.filter(|word| word.ends_with(".py") || word.ends_with(".sh")) {
             assert!(!folder.read(script).is_empty(), "{name}: {script}");
         }
-        assert!(!name.starts_with("valkey") || !system.contains("redis"), "{system}");
+        for word in system.split_whitespace() {
+            match word.strip_prefix("(FINDINGS.md").and_then(|link| link.split(')').next()) {
+                Some(anchor) => assert!(anchors.iter().any(|known| known == anchor), "{name}: {word}"),
+                None => assert!(!name.starts_with("valkey") || !word.contains("redis"), "{system}"),
+            }
+        }
         assert!(name != "valkey" || folder.read("valkey-admin.py").contains("return server.call("));
     }
     let folder = Folder::new("");

@@ -305,7 +305,7 @@ fn the_suggested_entry_names_the_machine_and_a_choice_that_has_a_safe_value() {
     let suits = |plan: String| plan.contains("BUG = 'loses'") && plan.contains("node = \"db\"");
     let seed = (1..20).find(|seed| suits(plan(seed))).expect("each value gets its turn");
     let fuzz = format!("fuzz system.toml --seeds {seed}..{seed} --shrink-seconds 900 --new-build");
-    let entry = "\"acknowledged/lost-write when kill of db, BUG = loses\"";
+    let entry = "\"acknowledged/lost-write when caused by kill of db, BUG = loses\"";
     expect(folder.run(&fuzz.split(' ').collect::<Vec<_>>()), 1, &[Prints(entry)]);
     let known = |entry: &str| text.replace("[run]", &format!("[run]\nknown = [{entry}]"));
     folder.write("system.toml", &known(entry));

@@ -39,6 +39,7 @@ mod inputs;
 mod isolation;
 mod jobs;
 mod kernels;
+mod known;
 mod last_checks;
 mod loops;
 mod losses;

@@ -185,6 +185,17 @@ pub trait Backend: Sync {
     /// Returns `None` if fingerprints alone distinguish this system's failures.
     fn possible_causes(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>>;
 
+    /// Returns the parts after `when` of the `known` entry to suggest for a shrunk plan.
+    fn suggested_cause(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+        self.possible_causes(plan, result).unwrap_or_default()
+    }
+
+    /// Whether shrinking must keep this field in the condition of a step that waits for `fact`, because it tells one
+    /// bug from another.
+    fn identifies_cause(&self, _fact: &str, _field: &str) -> bool {
+        false
+    }
+
     /// Returns plans with fewer steps that `shrink` tries before its general search, each with a description of the
     /// change.
     fn shrink_shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)>;

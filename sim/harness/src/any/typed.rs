@@ -200,7 +200,8 @@ impl<S: System> TypedOperations for PhantomData<S> {
     }
 
     fn start_shrinking(&self, plan: &AnyPlan) -> Box<dyn AnySearch> {
-        let search = Search::new(&plan.typed::<S>(), &plan.system.vocabulary);
+        let search = Search::new(&plan.typed::<S>(), &plan.system.vocabulary)
+            .keeping_fields(|fact, field| plan.system.backend.identifies_cause(fact, field));
         Box::new(ErasedSearch { system: plan.system, search, attempts: Vec::new() })
     }
 

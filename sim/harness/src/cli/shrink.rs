@@ -132,7 +132,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         called::word(&out)
     ));
     if plan.system.needs_system_file {
-        let cause = smallest.possible_causes(result).unwrap_or_default();
+        let cause = plan.system.backend.suggested_cause(smallest, result);
         if shrunk.is_done || cause.is_empty() {
             output::print(&known::accept_advice(&result.verdict.fingerprint, &cause));
         } else {
@@ -476,9 +476,10 @@ impl Shrinker {
 
 /// Whether a candidate's run has the same verdict class and fingerprint as `wanted`. If `wanted` reached all its
 /// triggers (the events that a pass must reach), the candidate must reach them too. Otherwise it would prove nothing as
-/// a regression test after the fix.
+/// a regression test after the fix. A new bug must not turn into a known one with the same fingerprint, or vice versa.
 fn is_same_failure(result: &RunResult, wanted: &RunResult) -> bool {
     result.verdict.class == wanted.verdict.class
         && result.verdict.fingerprint == wanted.verdict.fingerprint
+        && result.confirmed_causes == wanted.confirmed_causes
         && (result.is_armed() || !wanted.is_armed())
 }

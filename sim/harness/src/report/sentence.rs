@@ -60,7 +60,11 @@ impl AnySystem {
         let Verdict { check, fingerprint, detail, .. } = &result.verdict;
         let property = self.checker(check).map(|checker| checker.property);
         let at = failure_time(&result.verdict, &result.stats);
-        Sentence::new(property, check, fingerprint, detail, Some(at))
+        let mut sentence = Sentence::new(property, check, fingerprint, detail, Some(at));
+        for hint in &result.hints {
+            sentence.happened.extend(["\n", hint]);
+        }
+        sentence
     }
 
     /// Summarizes a failure from its checker, fingerprint and detail, and its time if that is known. This is the

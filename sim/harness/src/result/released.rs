@@ -20,6 +20,8 @@ impl RunResult {
             written: None,
             differing_writes: Vec::new(),
             story: None,
+            confirmed_causes: Vec::new(),
+            hints: Vec::new(),
             notes: SystemNotes::default(),
             verdict,
             triggers,

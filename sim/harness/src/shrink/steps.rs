@@ -32,8 +32,8 @@ pub(super) fn removals<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
 }
 
 /// Proposes simplifying one field of one step: giving it its default or a simpler value, or relaxing the event that the
-/// step waits for.
-pub(super) fn field_simplifications<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
+/// step waits for. `kept` lists the pairs of a fact and a field that must stay.
+pub(super) fn field_simplifications<S: System>(plan: &Plan<S>, kept: &[(String, String)]) -> Vec<Reduction<S>> {
     let mut reductions = Vec::new();
     for (position, step) in plan.steps.iter().enumerate() {
         let mut propose = |change: &str, replacement: Step<S::Action>| {
@@ -51,7 +51,7 @@ pub(super) fn field_simplifications<S: System>(plan: &Plan<S>) -> Vec<Reduction<
         }
 
         if let When::On(on) = &step.when {
-            for field in on.fields.keys().filter(|field| !S::identifies_cause(&on.fact, field)) {
+            for field in on.fields.keys().filter(|field| !kept.contains(&(on.fact.clone(), (*field).clone()))) {
                 let mut any_value = on.clone();
                 any_value.fields.remove(field);
                 propose(&format!("waits for any `{field}`"), Step { when: When::On(any_value), ..step.clone() });

@@ -4,18 +4,19 @@
 //! An entry is part of a fingerprint, optionally followed by a *cause*, as in `lost-write when kill, db count = 1`. The
 //! cause lists *ingredients*: step kinds, crash points (file operations after which a machine crashes) and choices
 //! (values that the plan picked from the system file). An entry with a cause accepts only the runs that include all of
-//! its ingredients.
+//! its ingredients. A `caused by` part counts as an ingredient once a control run has confirmed it; see `fault`.
 //!
 //! `entry` parses an entry, and `pattern` compares the part before the cause with fingerprints.
 
 mod entry;
+mod fault;
 mod pattern;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::entry::KnownEntry;
+pub use self::{entry::KnownEntry, fault::FaultLabel};
 use crate::{
     any::AnyPlan,
     cli::output::{self, counted, text::inline},
@@ -39,7 +40,7 @@ pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bo
     let verdict = &result.verdict;
     let ingredients =
         if any_has_cause(entries) { ingredients(entries, plan, result).unwrap_or_default() } else { Vec::new() };
-    is_known(entries, verdict.class, &verdict.fingerprint, &ingredients)
+    is_known(entries, verdict.class, &verdict.fingerprint, &[&ingredients[..], &result.confirmed_causes].concat())
 }
 
 /// Returns the features of a plan that may have caused its failure, for comparison with the `when` clause of a `known`
@@ -67,8 +68,11 @@ pub fn is_known(entries: &[KnownEntry], class: Class, fingerprint: &str, ingredi
 
 /// Whether a `known` entry might accept a failure with this fingerprint. This ignores the failure's verdict class and
 /// any `when` clause, which could still rule the entry out.
+///
+/// An entry that blames an aimed fault does not count. Its pattern can be as broad as `lost-write`, and would hide the
+/// failures of recording runs, which aim no faults.
 pub fn may_accept(entries: &[KnownEntry], fingerprint: &str) -> bool {
-    entries.iter().any(|entry| entry.is_class() || entry.matches_fingerprint(fingerprint))
+    entries.iter().any(|entry| entry.is_class() || entry.matches_without_aimed_fault(fingerprint))
 }
 
 /// Whether a `known` entry without a `when` clause matches this fingerprint. The failure is then known whatever else
@@ -135,8 +139,11 @@ pub fn summary_lines(entries: &[KnownEntry], hits: &BTreeMap<String, u64>, passe
     let mut text = String::new();
     for (fingerprint, runs) in hits {
         text.push_str(&format!("known failure: {} ({})\n", inline(fingerprint), counted(*runs, "run")));
+        text.push_str(&note_lines(entries, fingerprint));
     }
-    for entry in unused_entries(entries, hits) {
+    // Entries with notes form a catalog of bugs, and a short campaign misses most of them.
+    let without_notes: Vec<KnownEntry> = entries.iter().filter(|entry| entry.note().is_none()).cloned().collect();
+    for entry in unused_entries(&without_notes, hits) {
         text.push_str(&format!("no run hit the known failure {}; if it is fixed, remove the entry\n", quoted(entry)));
     }
     if only_known_failures(hits, passed, failed) {
@@ -147,17 +154,37 @@ pub fn summary_lines(entries: &[KnownEntry], hits: &BTreeMap<String, u64>, passe
     text
 }
 
+/// Returns an indented line with the note of each entry that matches a known failure's fingerprint. Totals count only
+/// fingerprints, so several notes are alternatives.
+pub fn note_lines(entries: &[KnownEntry], fingerprint: &str) -> String {
+    let matching = entries.iter().filter(|entry| entry.matches_fingerprint(fingerprint));
+    let notes: BTreeSet<Option<String>> = matching.map(KnownEntry::note).collect();
+    let label = if notes.len() == 1 { "bug" } else { "possible bug" };
+    notes.iter().flatten().map(|note| format!("  {label}: {note}\n")).collect()
+}
+
 /// Formats a `known` entry as `FINGERPRINT when A, B`, or as the fingerprint alone if `cause` is empty.
 pub fn format_entry(fingerprint: &str, cause: &[String]) -> String {
     if cause.is_empty() {
         fingerprint.to_owned()
     } else {
-        format!("{fingerprint}{CAUSE_SEPARATOR}{}", cause.join(", "))
+        // `at calls open data` implies `at calls open`.
+        let is_implied = |part: &str| {
+            part.starts_with("at calls ") && cause.iter().any(|other| other.starts_with(&format!("{part} ")))
+        };
+        let parts: Vec<&str> = cause.iter().map(String::as_str).filter(|part| !is_implied(part)).collect();
+        format!("{fingerprint}{CAUSE_SEPARATOR}{}", parts.join(", "))
     }
 }
 
 /// Returns the `Accept:` line of a report, which tells the user what to add to `known` to tolerate a failure.
+///
+/// It suggests no entry that names only a checker's rule and kinds of steps, because that would accept other bugs.
 pub fn accept_advice(fingerprint: &str, cause: &[String]) -> String {
+    let names_only_rule = fingerprint.split('/').count() == 2 && !fingerprint.contains(' ');
+    if names_only_rule && cause.iter().all(|part| fault::is_only_step_kind(part)) {
+        return TOO_BROAD_ADVICE.to_owned();
+    }
     let entry = quoted(&format_entry(fingerprint, cause));
     if fingerprint.len() <= ONE_LINE_FINGERPRINT_MAX || pattern::names_test_case(fingerprint) {
         return format!("Accept:    add {entry} to `known` in `[run]` of the system file\n");
@@ -170,6 +197,10 @@ pub fn accept_advice(fingerprint: &str, cause: &[String]) -> String {
 /// suggests no `known` entry, because the fingerprint alone would also accept other bugs.
 pub const SHRINK_FIRST_ADVICE: &str =
     "Accept:    to tolerate this failure, run `shrink`; it prints an entry for `known` in the system file\n";
+
+/// The `Accept:` line of a report, for a failure that no entry can tell from other bugs.
+const TOO_BROAD_ADVICE: &str =
+    "Accept:    a `known` entry would hide other bugs too, because no message, file or function identifies this one\n";
 
 /// Formats a `known` entry as a TOML string that the user can paste into the system file.
 fn quoted(entry: &str) -> String {

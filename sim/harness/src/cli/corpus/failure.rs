@@ -99,6 +99,12 @@ pub struct FailureRecord {
     /// fingerprint is enough to identify the bug.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingredients: Option<Vec<String>>,
+    /// The `caused by` parts of the `known` entry that accepts the failure, which control runs confirmed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confirmed_causes: Vec<String>,
+    /// A sentence for each known bug that the failure resembles.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<String>,
     /// The `ingredients` (such as step kinds) that the failure still needs after shrinking. They distinguish bugs with
     /// the same fingerprint. `None` if they have not been determined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -158,6 +164,9 @@ pub struct Shrunk {
     pub spent_s: u64,
     /// The build of Reenact that shrank the plan.
     pub build: String,
+    /// The parts after `when` of the `known` entry to suggest. Releases up to 0.6.0 stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suggested_cause: Option<Vec<String>>,
     /// Why the plan could not be shrunk, if it could not.
     #[serde(rename = "trouble")]
     pub error: Option<String>,
@@ -287,6 +296,7 @@ impl FailureRecord {
     pub fn new(plan: &AnyPlan, done: &FinishedJob, header: &Header) -> Self {
         let verdict = &done.result.verdict;
         let ingredients = known::ingredients(&header.identity.known, plan, &done.result);
+        let is_known = known::accepts(&header.identity.known, plan, &done.result);
         Self {
             reenact_failure: FORMAT_VERSION,
             fingerprint: verdict.fingerprint.clone(),
@@ -309,6 +319,8 @@ impl FailureRecord {
             // With no ingredients to remove, the cause is known without shrinking.
             cause: ingredients.clone().filter(Vec::is_empty),
             ingredients,
+            confirmed_causes: done.result.confirmed_causes.clone(),
+            hints: if is_known { Vec::new() } else { done.result.hints.clone() },
             replay: None,
         }
     }
@@ -335,6 +347,8 @@ impl FailureRecord {
             is_unconfirmed: false,
             without_faults: None,
             ingredients: None,
+            confirmed_causes: Vec::new(),
+            hints: Vec::new(),
             cause: None,
             replay: None,
         })
@@ -364,7 +378,8 @@ impl FailureRecord {
 
     /// Whether one of the user's `known` entries accepts this failure.
     pub fn is_known(&self, entries: &[known::KnownEntry]) -> bool {
-        known::is_known(entries, self.class, &self.fingerprint, self.ingredients.as_deref().unwrap_or_default())
+        let ingredients = [self.ingredients.as_deref().unwrap_or_default(), &self.confirmed_causes].concat();
+        known::is_known(entries, self.class, &self.fingerprint, &ingredients)
     }
 
     /// Whether `other` is probably the same bug: it has the same fingerprint, and its plan includes every step kind,

@@ -200,8 +200,11 @@ fn find_representative<'a>(
         });
     }
 
-    let this_campaign: Vec<&CorpusFailure> =
-        same_fingerprint.iter().filter(|saved| saved.record.campaign == record.campaign).collect();
+    // A known failure must not stand for a new one, even if their plans have the same ingredients.
+    let this_campaign: Vec<&CorpusFailure> = same_fingerprint
+        .iter()
+        .filter(|saved| saved.record.campaign == record.campaign && !saved.record.is_known(known))
+        .collect();
     let records = || this_campaign.iter().map(|saved| &saved.record);
     let unexplained = records().filter(|saved| !records().any(|other| other.explains(saved))).count();
     if unexplained >= UNEXPLAINED_PLANS_MAX {

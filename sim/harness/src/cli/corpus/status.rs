@@ -317,6 +317,8 @@ mod tests {
             is_unconfirmed: false,
             without_faults: None,
             ingredients: None,
+            confirmed_causes: Vec::new(),
+            hints: Vec::new(),
             cause: None,
             replay: Some(Replay { identity_digest: identity().digest(), result: ReplayResult::Gone }),
         };

@@ -46,6 +46,14 @@ pub fn find(
     Ok(Some(cause))
 }
 
+/// Returns the cause for a shrunk failure's `known` entry, without the choices that [`find`] left out of `needed`.
+pub fn suggest(ShrunkPlan { plan, result, .. }: &ShrunkPlan, needed: &[String]) -> Vec<String> {
+    let possible = plan.possible_causes(result).unwrap_or_default();
+    let mut parts = plan.system.backend.suggested_cause(plan, result);
+    parts.retain(|part| needed.contains(part) || !possible.contains(part));
+    parts
+}
+
 /// Runs the plans in turn, and returns whether each of them fails with this fingerprint before `deadline`.
 fn all_reproduce(pool: Pool, plans: &[AnyPlan], fingerprint: &str, deadline: Instant) -> std::io::Result<bool> {
     for plan in plans {

@@ -44,7 +44,7 @@ pub(super) fn replay_saved_failures(campaign: &mut Campaign) -> anyhow::Result<(
     });
 
     let mut replayer = Replayer { campaign, used_files: Vec::new() };
-    let results = replayer.replay_failures(&failures)?;
+    let results = replayer.replay_failures(&mut failures)?;
     replayer.replay_plan_files()?;
     let used_files = replayer.used_files;
     // The results are incomplete after an interruption, so leave the replays to the next process.
@@ -80,6 +80,7 @@ fn store_results(campaign: &Campaign, failures: &[CorpusFailure], results: &[Rep
             continue;
         }
         latest.record.replay = Some(Replay { identity_digest: header.identity.digest(), result: *result });
+        latest.record.confirmed_causes.clone_from(&replayed.record.confirmed_causes);
         // Without a system file, a failure lists its step kinds only if a `when` clause needed them when it was saved.
         if known::any_has_cause(&header.identity.known) && !source.tested.system.needs_system_file {
             latest.fill_in_ingredients();
@@ -105,6 +106,8 @@ struct ReplayProgress {
     why_untested: Option<String>,
     /// A plan to retry with other seeds, because a step that the failure needs had no effect in its run.
     plan_to_retry: Option<RegressionPlan>,
+    /// If a run reproduced the failure, the parts of a `known` entry that its control runs confirmed.
+    confirmed_causes: Option<Vec<String>>,
 }
 
 /// One plan to replay, and the saved failure that it belongs to.
@@ -115,11 +118,11 @@ struct ReplayJob {
 }
 
 impl Replayer<'_> {
-    /// Replays each saved failure, and returns the results in the same order.
+    /// Replays each saved failure, updates its confirmed causes, and returns the results in the same order.
     ///
     /// A shrunk plan only barely fails, so it may miss the bug in another build. If it does not fail, the original plan
     /// runs too. If neither tests anything because a required step had no effect, other seeds are tried.
-    fn replay_failures(&mut self, failures: &[CorpusFailure]) -> anyhow::Result<Vec<ReplayResult>> {
+    fn replay_failures(&mut self, failures: &mut [CorpusFailure]) -> anyhow::Result<Vec<ReplayResult>> {
         let mut progress: Vec<ReplayProgress> = failures.iter().map(|_| ReplayProgress::default()).collect();
 
         let smallest_plans = self.prepare_jobs(failures, SMALLEST_PLAN, &mut progress);
@@ -131,7 +134,10 @@ impl Replayer<'_> {
             self.run_jobs(&retries, ReplayResult::Fails, &mut progress)?;
         }
 
-        for (failure, progress) in failures.iter().zip(&progress) {
+        for (failure, progress) in failures.iter_mut().zip(&progress) {
+            if let Some(confirmed) = &progress.confirmed_causes {
+                failure.record.confirmed_causes.clone_from(confirmed);
+            }
             if let (None, Some(reason)) = (progress.result, &progress.why_untested) {
                 self.campaign.reporter.note(&format!("{} stays rare: {reason}", failure.name()));
             }
@@ -184,6 +190,9 @@ impl Replayer<'_> {
 
             let progress = &mut progress[*failure_index];
             progress.result = progress.result.max(result);
+            if result == Some(if_reproduced) {
+                progress.confirmed_causes = Some(done.result.confirmed_causes.clone());
+            }
             if result.is_none() && progress.why_untested.is_none() {
                 progress.why_untested = Some(verdict.detail.clone());
             }

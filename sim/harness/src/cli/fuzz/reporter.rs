@@ -380,6 +380,7 @@ impl FinalReport<'_> {
             let frequency = format!("{}, {}", bug.status.as_str(), describe_frequency(overview, bug, *plan_count));
             let next = failure.reproduce_command().unwrap_or_else(|| failure.missing_plan_note());
             text += &brief::failure_line(failure.record.class, &failure.record.label(), &frequency, &next);
+            text += &hint_lines(&failure.record.hints);
         }
         text + &self.early_end_line()
     }
@@ -407,6 +408,11 @@ impl FinalReport<'_> {
     }
 }
 
+/// Returns an indented line for each known bug that a failure resembles.
+fn hint_lines(hints: &[String]) -> String {
+    hints.iter().map(|hint| format!("  {}\n", inline(hint))).collect()
+}
+
 /// Formats a new or ongoing failure for the campaign's final report, with how to reproduce it and how to accept it as
 /// known. `plan_count` is the number of saved plans that look like the same bug.
 fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u64) -> String {
@@ -420,13 +426,15 @@ fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u
         bug.failure.reproduce_line()
     );
 
+    text += &hint_lines(&record.hints);
+
     // The advice refers to the `known` key, which only system files have.
     if record.class.is_violation() && overview.system.needs_system_file {
-        let is_unfinished = record.shrunk.as_ref().is_some_and(|shrunk| !shrunk.is_done);
-        let advice = match (&record.cause, &record.ingredients) {
-            (Some(cause), _) if is_unfinished && !cause.is_empty() => known::SHRINK_FIRST_ADVICE.to_owned(),
-            (None, Some(ingredients)) if !ingredients.is_empty() => known::SHRINK_FIRST_ADVICE.to_owned(),
-            (cause, _) => known::accept_advice(&record.fingerprint, cause.as_deref().unwrap_or_default()),
+        let finished = record.shrunk.as_ref().filter(|shrunk| shrunk.is_done);
+        let needs_cause = record.cause.as_ref().or(record.ingredients.as_ref()).is_some_and(|parts| !parts.is_empty());
+        let advice = match finished.and_then(|shrunk| shrunk.suggested_cause.as_deref()) {
+            None if needs_cause => known::SHRINK_FIRST_ADVICE.to_owned(),
+            cause => known::accept_advice(&record.fingerprint, cause.unwrap_or_default()),
         };
         text.push_str(&format!("  {advice}"));
     }

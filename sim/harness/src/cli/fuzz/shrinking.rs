@@ -77,6 +77,7 @@ fn store_result(
                 is_done: shrunk.is_done,
                 spent_s: elapsed.as_secs_f64().ceil() as u64,
                 build,
+                suggested_cause: cause.as_ref().map(|needed| cause::suggest(&shrunk, needed)),
                 error: None,
             }
         }
@@ -86,6 +87,7 @@ fn store_result(
             is_done: false,
             spent_s: budget.as_secs(),
             build,
+            suggested_cause: None,
             error: Some(error),
         },
     };

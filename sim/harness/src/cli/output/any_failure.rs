@@ -202,6 +202,9 @@ pub fn full_report_body(plan: &AnyPlan, result: &RunResult, stderr: &str) -> Str
     }
     row("detail", sentence::strip_rule_prefix(&verdict.check, &verdict.fingerprint, &verdict.detail));
     row("fingerprint", &verdict.fingerprint);
+    for hint in &result.hints {
+        row("note", hint);
+    }
     row("at", &format!("event {}, {}, trace {:016x}", verdict.step, verdict_time(result), verdict.trace));
     if !plan.defects.is_empty() {
         row("defects", &format!("{} (switched on)", plan.defects.join(", ")));

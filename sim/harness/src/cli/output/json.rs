@@ -40,6 +40,9 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
         "facts": result.stats.coverage.facts,
         "idle_steps": result.stats.idle_steps,
     });
+    if !result.hints.is_empty() {
+        object["hints"] = json!(result.hints);
+    }
     if let Some(story) = &result.story {
         object["explanation"] = json!({
             "damage": story.damage,

@@ -228,6 +228,7 @@ impl<'a> SeedRuns<'a> {
         }
         for (fingerprint, known) in &self.totals.known {
             text += &format!("{known} of {runs} seeds have the known failure {}\n", inline(fingerprint));
+            text += &known::note_lines(&self.regression.plan.body.known_failures, fingerprint);
         }
         output::print(&(text + &self.assess().lines()));
         Ok(())

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
-    CAUSE_SEPARATOR, format_entry,
+    CAUSE_SEPARATOR, fault, format_entry,
     pattern::{Match, Pattern, Rules},
 };
 use crate::{cli::output::text::inline, verdict::Class};
@@ -24,6 +24,9 @@ const EXACT_PREFIX: &str = "==";
 /// In a corpus, this prefix marks an entry that accepts a whole verdict class, as with `--known liveness`. The name of
 /// the class follows.
 const CLASS_PREFIX: &str = "every failure of the class ";
+
+/// In a corpus, this control character separates an entry from its note.
+const NOTE_SEPARATOR: char = '\u{1f}';
 
 /// A failure that the user tolerates: an entry of the system file's `known` list, or a value of `--known`.
 #[derive(Clone, Debug)]
@@ -61,6 +64,9 @@ struct Interpretation {
 impl KnownEntry {
     /// Parses an entry from a system file or a corpus.
     pub fn parse(stored: &str) -> Self {
+        if let Some((entry, note)) = stored.split_once(NOTE_SEPARATOR) {
+            return Self::parse(entry).with_note(note);
+        }
         let class_name = stored.strip_prefix(CLASS_PREFIX);
         if let Some(class) = Class::ALL.iter().find(|class| class_name == Some(class.as_str())) {
             return Self::class(*class);
@@ -132,6 +138,49 @@ impl KnownEntry {
     /// Returns the entry as it is shown to the user.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// Adds a note that names the bug, unless `note` is empty.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_note(self, note: &str) -> Self {
+        if note.is_empty() {
+            return self;
+        }
+        Self { stored: format!("{}{NOTE_SEPARATOR}{note}", self.stored), ..self }
+    }
+
+    /// Returns the note that names the bug, on one line.
+    #[doc(hidden)]
+    pub fn note(&self) -> Option<String> {
+        self.stored.split_once(NOTE_SEPARATOR).map(|(_, note)| inline(note))
+    }
+
+    /// Whether the entry has a `caused by` part.
+    #[doc(hidden)]
+    pub fn blames_fault(&self) -> bool {
+        self.interpretations().iter().flat_map(|reading| &reading.cause).any(|part| fault::needs_control(part))
+    }
+
+    /// Returns a list of `caused by` parts for each way in which the rest of the entry matches a failure. The entry
+    /// accepts the failure if control runs confirm all parts of one list.
+    #[doc(hidden)]
+    pub fn causes_to_confirm(&self, fingerprint: &str, ingredients: &[String]) -> Vec<Vec<String>> {
+        let mut alternatives = Vec::new();
+        for (interpretation, _) in self.matching_interpretations(fingerprint) {
+            let (to_confirm, others): (Vec<String>, Vec<String>) =
+                interpretation.cause.iter().cloned().partition(|part| fault::needs_control(part));
+            if others.iter().all(|wanted| has_ingredient(ingredients, wanted)) {
+                alternatives.push(to_confirm);
+            }
+        }
+        alternatives
+    }
+
+    /// Whether the entry's pattern matches a fingerprint, and its cause requires no fault that is aimed at an event.
+    pub(super) fn matches_without_aimed_fault(&self, fingerprint: &str) -> bool {
+        self.matching_interpretations(fingerprint)
+            .any(|(interpretation, _)| !interpretation.cause.iter().any(|part| fault::is_aimed(part)))
     }
 
     /// Whether the entry accepts a violation with this class and fingerprint, in a run with these ingredients (step

@@ -168,7 +168,7 @@ fn old_entry_that_accepts_a_hang_without_naming_a_timeout_gets_a_warning() {
 
 #[test]
 fn advice_for_a_long_fingerprint_says_that_a_part_is_enough() {
-    assert!(accept_advice("a/lost", &[]).starts_with("Accept:    add \"a/lost\" to `known`"));
+    assert!(accept_advice("a/lost/b", &[]).starts_with("Accept:    add \"a/lost/b\" to `known`"));
     let long = accept_advice(&"word ".repeat(20), &["kill".to_owned()]);
     assert!(long.contains("a few of its words are enough:\n") && long.ends_with(" when kill\"\n"), "{long}");
 }
@@ -186,4 +186,16 @@ fn entry_matches_any_substring_of_a_violations_fingerprint() {
     for entry in ["", " ", "db*ended", "ended/dc", "file*file"] {
         assert!(!accepts(entry, Class::Crash), "{entry}");
     }
+}
+
+#[test]
+fn advice_suggests_no_entry_for_a_whole_rule() {
+    let is_refused = |part: &str| accept_advice("a/lost", &[part.to_owned()]) == TOO_BROAD_ADVICE;
+    assert!(is_refused("kill") && is_refused("caused by kill of db"));
+    assert!(!is_refused("caused by kill at enters save") && !is_refused("SYNC = no"));
+}
+
+#[test]
+fn entry_for_an_aimed_fault_excuses_no_recording_run() {
+    assert!(!may_accept(&[KnownEntry::parse("lost when caused by kill at enters save")], "a/lost"));
 }

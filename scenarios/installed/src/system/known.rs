@@ -1,0 +1,100 @@
+//! Decides with control runs whether the fault that a `known` entry blames (`caused by …`) really caused a failure.
+//!
+//! A long plan contains many faults, so it often has a matching step that did no harm. The decision is part of the
+//! run's result, so all commands agree on it. If a control run proves nothing, the failure is not known.
+
+use harness::{Plan, evidence::Row, result::RunResult, run::FAULTS_TOOK_EFFECT, system::KnownEntry, verdict::Class};
+
+use super::{explain::cause, shrink::sweeps};
+use crate::{
+    run::{jump_counter, used::RunNotes},
+    spec::{Installed, steps::Action},
+};
+
+/// Runs a changed plan.
+type RunControl<'a> = &'a dyn Fn(&Plan<Installed>) -> RunResult;
+
+/// Compares a failure with the system file's `known` list. Stores the causes that control runs confirm in `result`, and
+/// adds the note of the accepting entry to its hints. If no entry accepts it, adds the notes of those it resembles.
+pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: RunControl<'_>) {
+    if !result.verdict.class.is_violation() {
+        return;
+    }
+    if let Some((entry, confirmed)) = accepting_entry(plan, result, run_control) {
+        result.confirmed_causes = confirmed;
+        if let Some(note) = entry.note() {
+            result.hints.push(format!("This is a known bug: {note}"));
+        }
+        return;
+    }
+
+    let ingredients = cause::possible_causes(plan, result);
+    for hint in &plan.setup.known_hints {
+        let is_similar = !hint.causes_to_confirm(&result.verdict.fingerprint, &ingredients).is_empty();
+        if is_similar && let Some(note) = hint.note() {
+            let sentence = format!("This resembles a known bug, but may be a new one: {note}");
+            if !result.hints.contains(&sentence) {
+                result.hints.push(sentence);
+            }
+        }
+    }
+}
+
+/// Returns an entry that accepts the failure, and the `caused by` parts that control runs confirmed for it.
+fn accepting_entry<'p>(
+    plan: &'p Plan<Installed>,
+    result: &RunResult,
+    run_control: RunControl<'_>,
+) -> Option<(&'p KnownEntry, Vec<String>)> {
+    let ingredients = cause::possible_causes(plan, result);
+    let mut candidates = Vec::new();
+    for entry in &plan.setup.known {
+        let alternatives = entry.causes_to_confirm(&result.verdict.fingerprint, &ingredients);
+        candidates.extend(alternatives.into_iter().map(|parts| (entry, parts)));
+    }
+    // Prefer the entries that cost the fewest runs.
+    candidates.sort_by_key(|(_, parts)| parts.len());
+    candidates.into_iter().find(|(_, parts)| parts.iter().all(|part| is_cause(plan, result, part, run_control)))
+}
+
+/// Whether the failure needs the faults that match `part`.
+fn is_cause(plan: &Plan<Installed>, result: &RunResult, part: &str, run_control: RunControl<'_>) -> bool {
+    let plan = sweeps::with_single_power_loss(plan, result).unwrap_or_else(|| plan.clone());
+    let notes = RunNotes::from_result(result);
+    let plan = jump_counter::plan_as_run(plan, notes.counts_all_jumps);
+    let faults = cause::fault_labels(&plan, &notes);
+    let (matching, mut others): (Vec<usize>, Vec<usize>) =
+        faults.keys().partition(|position| faults[*position].matches(part));
+    if matching.is_empty() {
+        return false;
+    }
+
+    let fails_alike = |other: &RunResult| other.verdict.fingerprint == result.verdict.fingerprint;
+    let control_plan = without_steps(&plan, &matching);
+    let control = run_control(&control_plan);
+    if fails_alike(&control) {
+        // A plan can hit known bugs twice. This recursion ends, because each control has fewer faults.
+        return accepting_entry(&control_plan, &control, run_control).is_some();
+    }
+    if control.verdict.class != Class::Pass && control.verdict.check != FAULTS_TOOK_EFFECT {
+        return false;
+    }
+
+    // Other faults may have missed their events in the control, and one of those may be the real cause.
+    others.retain(|position| is_idle(&control, position + 1));
+    others.is_empty() || fails_alike(&run_control(&without_steps(&plan, &others)))
+}
+
+/// Whether the step with this number, counted from 1, had no effect in a run.
+fn is_idle(result: &RunResult, number: usize) -> bool {
+    result.evidence.count(&Row::Needless(number)) > 0 || result.stats.idle_steps.iter().any(|idle| idle.step == number)
+}
+
+/// Returns a copy of the plan in which the steps at `positions` do nothing. Later steps can still refer to them.
+fn without_steps(plan: &Plan<Installed>, positions: &[usize]) -> Plan<Installed> {
+    let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
+    for position in positions {
+        plan.steps[*position].action = Action::Mark {};
+    }
+    plan
+}
