@@ -540,3 +540,16 @@ impl ClientEvent for Operation {
         })
     }
 }
+
+/// Returns a pattern that also matches `path` in other runs. Each word that contains a digit becomes `*`, so
+/// `snap/0002.tmp` becomes `snap/*.tmp`.
+pub fn path_pattern(path: &str) -> String {
+    let mut pattern = String::new();
+    for part in path.split_inclusive(|c: char| !c.is_alphanumeric()) {
+        let word = part.trim_end_matches(|c: char| !c.is_alphanumeric());
+        let separator = &part[word.len()..];
+        pattern.push_str(if word.contains(char::is_numeric) { "*" } else { word });
+        pattern.push_str(separator);
+    }
+    pattern
+}

@@ -10,10 +10,12 @@
 //! | `known` | confirms with control runs that a failure is the bug that a `known` entry describes |
 //! | `shrink` | proposes smaller versions of a failing plan |
 //! | `faults` | lists the faults that a failing run injected, and builds plans with a subset of them |
+//! | `cuts` | cuts a failing plan down to one suspected fault |
 //! | `regression` | decides whether a saved plan's pass on a later build means that its bug is fixed |
 //! | `functions`, `scenarios` | produce the output of `list functions` and `list scenarios` |
 
 mod backend;
+mod cuts;
 pub mod explain;
 mod faults;
 mod functions;

@@ -23,7 +23,7 @@ use std::{marker::PhantomData, time::Duration};
 pub(crate) use self::systems::Systems;
 #[doc(hidden)]
 pub use self::{
-    backend::{AnyPlanner, Backend, Depth},
+    backend::{AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search},
     plan::{AnyPlan, AnyUnplanned, PlanningResult},
 };
 use self::{released::ReleasedBackend, typed::TypedOperations};

@@ -3,10 +3,13 @@
 //! A [`RunResult`] extends the released [`Outcome`] type, which cannot gain fields, with structured failures, evidence
 //! and notes. The `released` module converts between the two wherever the released API is involved.
 
+#[doc(hidden)]
+pub mod cause;
 mod released;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use self::cause::{Cause, FileDamage, GuiltyStep};
 use crate::{
     cases::TestCase,
     evidence::{Evidence, Term},
@@ -121,6 +124,18 @@ pub struct Story {
     #[doc(hidden)]
     #[serde(default)]
     pub experiments: Vec<String>,
+    /// The faults that affected files, the likeliest cause first.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub file_damages: Vec<FileDamage>,
+    /// The step that experiments confirmed as the cause. Commands fill this in.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub guilty: Option<GuiltyStep>,
+    /// Whether an experiment reproduced the failure without any power loss, so that lost writes cannot be its cause.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub fails_without_power_loss: bool,
 }
 
 /// Data that a system attaches to a run's result for its own later use, such as the files that the run used. The
@@ -200,6 +215,21 @@ impl RunResult {
     /// Returns the rule, subject, machine and step of the first failure, or `None` if there is no failure.
     pub fn failure_details(&self) -> Option<&FailureDetails> {
         self.failures.first().map(|failure| &failure.details)
+    }
+
+    /// Returns the fault that most likely damaged a file, judging from this run alone.
+    pub(crate) fn likeliest_damage(&self) -> Option<&FileDamage> {
+        self.story.as_ref()?.file_damages.iter().find(|damage| damage.is_suspect)
+    }
+
+    /// Returns the step that experiments confirmed as the failure's cause.
+    pub(crate) fn guilty_step(&self) -> Option<&GuiltyStep> {
+        self.story.as_ref()?.guilty.as_ref()
+    }
+
+    /// Returns the fault and the file or function that experiments confirmed as the failure's cause.
+    pub(crate) fn confirmed_cause(&self) -> Option<&Cause> {
+        self.guilty_step()?.cause.as_ref()
     }
 
     /// Returns the program output that the first failure quotes, such as the last error in a log. It may be empty.

@@ -15,6 +15,7 @@ use harness::{
 use machine::kernel::failable::Failable;
 use serde::{Deserialize, Serialize};
 
+pub use crate::facts::path_pattern;
 use crate::{
     facts::{COMMAND_ASSERTION, Fact},
     run::{self, Cacheable, Job, Observer, Purpose, RecordingOutcome, counts::FunctionEntryTimes},
@@ -263,19 +264,6 @@ fn call_pattern(call: String, operand: String) -> EventPattern {
         event.pattern = path_pattern(&event.pattern);
     }
     event
-}
-
-/// Returns a pattern that also matches `path` in other runs. Each word that contains a digit becomes `*`, so
-/// `snap/0002.tmp` becomes `snap/*.tmp`.
-pub fn path_pattern(path: &str) -> String {
-    let mut pattern = String::new();
-    for part in path.split_inclusive(|c: char| !c.is_alphanumeric()) {
-        let word = part.trim_end_matches(|c: char| !c.is_alphanumeric());
-        let separator = &part[word.len()..];
-        pattern.push_str(if word.contains(char::is_numeric) { "*" } else { word });
-        pattern.push_str(separator);
-    }
-    pattern
 }
 
 /// Returns a pattern that matches a log line regardless of its timestamps and other values.

@@ -10,7 +10,7 @@ use std::{
 
 use harness::{
     GenerateOptions, Plan, RunOptions,
-    any::{AnyPlan, AnyPlanner, AnySystem, Backend, Depth},
+    any::{AnyPlan, AnyPlanner, AnySystem, Backend, Depth, Diagnosis, RunVariant, Search},
     cli::input::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, RecordedFailure},
@@ -222,6 +222,10 @@ impl Backend for Installed {
 
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
         explain::advice_without_faults(system_file(setup), verdict)
+    }
+
+    fn find_cause(&self, plan: &AnyPlan, result: &RunResult, search: Search, run: RunVariant<'_>) -> Diagnosis {
+        explain::culprit::find(plan, result, search, run)
     }
 
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {

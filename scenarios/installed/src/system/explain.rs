@@ -1,11 +1,12 @@
 //! Adds explanations to the report of a failure, often by running variants of the failing plan.
 //!
-//! This file finds the smallest set of unsynced writes whose loss reproduces a failure, and combines that with the
-//! results of `culprit`, which finds the fault that triggers it. It also provides smaller parts of reports, such as
-//! advice and caveats. `cause` labels the possible causes of a failure, and `script` turns a plan into a shell script.
+//! This file finds the smallest set of unsynced writes whose loss reproduces a failure, and provides smaller parts of
+//! reports, such as advice and caveats. `culprit` finds the guilty fault, and `late` waits longer for a missing item.
+//! `cause` labels the possible causes of a failure, and `script` turns a plan into a shell script.
 
 pub mod cause;
-mod culprit;
+pub(super) mod culprit;
+mod late;
 pub mod script;
 
 use std::time::Instant;
@@ -49,17 +50,15 @@ const REPORT_BUDGET_FACTOR: u64 = 1;
 /// `shrink` may spend this many times as much as a report on the run that tests whether a missing item is only late.
 const SHRINK_BUDGET_FACTOR: u64 = 10;
 
-/// Returns the report lines that explain a run's failure: for example, which fault triggers it, whether a missing item
+/// Returns the report lines that explain a run's failure: for example, whether a missing item
 /// is only late, and which lost writes cause it. `depth` selects the experiments, and limits their extra runs.
 pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) -> Vec<String> {
     let mut lines = network_knob_lines(plan);
     match depth {
         Depth::IfCheap => {
-            let culprit = culprit::find_triggering_fault(plan, result);
-            lines.extend(culprit.lines);
-            lines.extend(culprit::check_if_only_late(plan, result, REPORT_BUDGET_FACTOR));
+            lines.extend(late::check_if_only_late(plan, result, REPORT_BUDGET_FACTOR));
 
-            if !culprit.fails_without_power_loss {
+            if !result.story.as_ref().is_some_and(|story| story.fails_without_power_loss) {
                 let had_power_loss =
                     result.stats.faults_fired.iter().any(|(kind, _)| kind == StepKind::PowerLoss.as_str());
                 if used::RunNotes::from_result(result).has_lost_writes {
@@ -73,7 +72,7 @@ pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) ->
         Depth::Until(deadline) => {
             lines.extend(anchors::fixed_time_warning(plan, result));
             if Instant::now() < deadline {
-                lines.extend(culprit::check_if_only_late(plan, result, SHRINK_BUDGET_FACTOR));
+                lines.extend(late::check_if_only_late(plan, result, SHRINK_BUDGET_FACTOR));
             }
             lines.extend(lost_write_lines(plan, Effort::Until(deadline)));
         }
@@ -152,11 +151,15 @@ pub fn lost_write_lines(plan: &Plan<Installed>, effort: Effort) -> Vec<String> {
 /// Searches for the lost writes that cause a failure, as [`lost_write_lines`] does, if the failing run made few enough
 /// `system_calls` for that to be cheap. Otherwise returns a line that refers the user to `shrink`.
 fn lost_write_lines_if_cheap(plan: &Plan<Installed>, system_calls: u64) -> Vec<String> {
-    let is_too_long = system_calls > LOST_WRITE_SEARCH_CALLS_MAX / LOST_WRITE_SEARCH_RUNS_MIN;
-    if least_safe_disk_model(plan).is_some() && is_too_long {
+    if least_safe_disk_model(plan).is_some() && !is_lost_write_search_cheap(system_calls) {
         return vec![losses::LEFT_TO_SHRINK.to_owned()];
     }
     lost_write_lines(plan, Effort::Calls(LOST_WRITE_SEARCH_CALLS_MAX))
+}
+
+/// Whether a report can afford to search for the lost writes of a run that made this many system calls.
+fn is_lost_write_search_cheap(system_calls: u64) -> bool {
+    system_calls <= LOST_WRITE_SEARCH_CALLS_MAX / LOST_WRITE_SEARCH_RUNS_MIN
 }
 
 /// For a plan without steps, returns report lines that point out the network faults that its knobs (settings) enable:

@@ -76,6 +76,11 @@ impl<'p> InjectedFaults<'p> {
         self.groups.len()
     }
 
+    /// Returns the index of the fault to which the step at `position` belongs.
+    pub fn index_of(&self, position: usize) -> Option<usize> {
+        (0..self.count()).find(|index| self.steps(*index).any(|timing| timing.position == position))
+    }
+
     /// Returns the plan position and the time of each step that belongs to the fault with this index.
     pub fn steps(&self, index: usize) -> impl Iterator<Item = &StepTiming> {
         self.groups[index].iter().map(|timing_index| &self.notes.timings[*timing_index])

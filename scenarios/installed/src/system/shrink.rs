@@ -30,7 +30,6 @@ pub fn candidates(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> 
 
     let strategies = [
         suspects::damaging_fault,
-        rounds::damaging_round,
         suspects::likeliest_faults,
         operations::fewer_operations,
         rounds::fewer_rounds,

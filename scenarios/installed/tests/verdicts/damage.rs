@@ -77,3 +77,57 @@ fn saved_reports_contain_the_damage_and_the_experiments() {
         assert!(["`a.inf` keeps 0", "disk = ext4", "smallest set"].iter().all(|it| text.contains(it)), "{text}");
     }
 }
+
+/// Runs a campaign with one seed for each of the plans, which are given by their steps. Returns its JUnit file.
+fn fuzz_plans(folder: &Folder, system: &str, plans: &[String]) -> String {
+    let mut line = format!("fuzz --seeds 1..{} --no-shrink --jobs 1 --corpus target/c --junit junit.xml", plans.len());
+    for (number, steps) in plans.iter().enumerate() {
+        folder.write_plan(system, steps);
+        fs::rename(folder.path("plan.toml"), folder.path(&format!("{number}.toml"))).unwrap();
+        line += &format!(" --plan {number}.toml");
+    }
+    expect(folder.run(&Vec::from_iter(line.split(' '))), 1, &[Prints("cause (confirmed by experiment)")]);
+    fs::read_to_string(folder.path("junit.xml")).unwrap()
+}
+
+#[test]
+fn one_fingerprint_with_two_causes_is_two_entries_with_cut_plans() {
+    let folder = Folder::new("").explaining();
+    let plans = ["a.inf", "b.inf"].map(|file| kill_at(file) + ", { after = 1, wait = '1s', do = 'kill', node = 'db' }");
+    let junit = fuzz_plans(&folder, REWRITES, &plans);
+    assert_eq!(junit.matches("<failure").count(), 2, "{junit}");
+    assert!(junit.contains("cut to 1 of the 2 steps") && !junit.contains("a guess"), "{junit}");
+    for failure in fs::read_dir(folder.path("target/c/failures")).unwrap() {
+        let cut = failure.unwrap().path().join("cut.toml");
+        expect(folder.run(&["replay", cut.to_str().unwrap(), "--bisect"]), 1, &[]);
+    }
+}
+
+#[test]
+fn two_symptoms_of_one_cause_are_one_entry() {
+    let system = REWRITES.replace("echo fatal;", "if [ -e b.inf.3 ]; then echo fatal late; else echo fatal; fi;");
+    let system = system.replace("echo 1 >b.inf;", "n=$((n+1)); : >b.inf.$((n/5));");
+    let late = format!("{{ at = '3s', do = 'mark' }}, {}", kill_at("a.inf").replacen('{', "{ after = 1,", 1));
+    let folder = Folder::new("").explaining();
+    let junit = fuzz_plans(&folder, &system, &[kill_at("a.inf"), late]);
+    let names = fs::read_dir(folder.path("target/c/failures")).unwrap().map(|entry| entry.unwrap().path());
+    let is_late = names.map(|path| fs::read_to_string(path.join("verdict.json")).unwrap().contains("fatal late"));
+    assert_eq!((is_late.filter(|is_late| *is_late).count(), junit.matches("<failure").count()), (1, 1), "{junit}");
+}
+
+#[test]
+fn a_failure_of_every_restart_blames_no_file() {
+    let folder = Folder::new("").explaining();
+    folder.write_plan(&REWRITES.replace(" -a ! -s $f", "").replace("<$f>", "it"), &kill_at("a.inf"));
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("passes without step 1"), Not(&Prints("is truncated"))]);
+}
+
+#[test]
+fn a_series_of_excused_exits_is_not_the_first_error() {
+    let system = "[node.db]\nready = 'true'\nrestart = 'always'\n\
+        command = 'echo >>n; sleep 2; [ $(wc -l <n) -gt 2 ] || exit 1; sleep 5; echo BROKEN; exec sleep 1d'\n\
+        [run]\ntime = '20s'\nalarms = ['BROKEN']\n";
+    let folder = Folder::new("");
+    folder.write_plan(system, "{ at = '19s', do = 'mark' }");
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("the same way"), Not(&Prints("the first error"))]);
+}

@@ -37,7 +37,8 @@ fn the_report_of_a_lost_element_names_the_fault_that_lost_it() {
     let kill = "1.000s  step 3: kill, node = \"db\"";
     let places = wording::STORY.map(|phrase| text.find(phrase));
     assert!(status == 1 && places[0].is_some() && places.is_sorted(), "{text}");
-    let (story, experiment) = text.split_once(wording::TRIGGERING_FAULT).expect(&text);
+    let (_, experiment) = text.split_once(wording::TRIGGERING_FAULT).expect(&text);
+    let (_, story) = text.split_once(wording::STORY[0]).expect(&text);
     assert!(story.contains(kill) && experiment.lines().nth(1).is_some_and(|line| line.contains(kill)), "{text}");
     expect((status, text), 1, &[Not(&Says(wording::LOST_WRITES_HINT)), Not(&Says(wording::ONLY_LATE))]);
 }

@@ -16,7 +16,7 @@ use crate::{
     evidence::{Evidence, Term},
     plan::{Needs, RecordedFailure},
     registry::Entry,
-    result::RunResult,
+    result::{RunResult, cause::GuiltyStep},
     run::{Coverage, LeftOut, RunOptions},
     scenario::GenerateOptions,
     system::PlansFor,
@@ -220,6 +220,11 @@ pub trait Backend: Sync {
     /// Returns an extra line of advice for the report when the plan also fails without its faults, with this `verdict`.
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String>;
 
+    /// Searches for the step that causes a violation, by passing variants of its plan to `run`.
+    fn find_cause(&self, _plan: &AnyPlan, _result: &RunResult, _search: Search, _run: RunVariant<'_>) -> Diagnosis {
+        Diagnosis::default()
+    }
+
     /// Returns report lines that explain why a run failed. This may perform more runs, as far as `depth` allows.
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String>;
 
@@ -246,6 +251,48 @@ pub trait Backend: Sync {
 /// A type-erased function that generates the plan for a scenario name and a seed. [`AnyPlan::erase_planner`] creates
 /// one.
 pub type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> PlanningResult + Send + Sync>;
+
+/// Runs a variant of a failing plan, and collects its story if the flag is set. Returns `None` if the command is
+/// interrupted or out of time.
+pub type RunVariant<'a> = &'a mut dyn FnMut(&AnyPlan, bool) -> Option<RunResult>;
+
+/// How far [`Backend::find_cause`] goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Search {
+    /// It tests only the steps that the failing run points to.
+    Guess,
+    /// It also bisects the faults if the guess is wrong.
+    Thorough,
+}
+
+/// The results of [`Backend::find_cause`].
+#[derive(Default)]
+pub struct Diagnosis {
+    /// The step that causes the failure.
+    pub guilty: Option<GuiltyStep>,
+    /// A shorter plan that fails too. Without a guilty step, it may show another bug.
+    pub cut: Option<CutPlan>,
+    /// The verdict of a run without faults, if the search included one.
+    pub control: Option<Verdict>,
+    /// The report lines that describe the experiments.
+    pub lines: Vec<String>,
+    /// Whether the failure also occurred without any power loss.
+    pub fails_without_power_loss: bool,
+}
+
+/// A failing plan that is cut down to the suspected steps.
+pub struct CutPlan {
+    /// The shorter plan.
+    pub plan: AnyPlan,
+    /// The result of its run, whose fingerprint may differ from the original one.
+    pub result: RunResult,
+}
+
+impl std::fmt::Debug for CutPlan {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CutPlan").field("result", &self.result).finish_non_exhaustive()
+    }
+}
 
 /// How much effort [`Backend::explain`] may spend on extra runs to explain a failure.
 #[derive(Clone, Copy, Debug)]

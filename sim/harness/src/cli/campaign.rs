@@ -8,6 +8,7 @@
 //! | `tally` | totals per scenario, for `run` |
 //! | `coverage` | totals over all runs, which a corpus also stores |
 //! | `blame` | reruns a failing plan without its faults |
+//! | `diagnosis` | runs the experiments that find the cause of a failure |
 //! | `round` | reruns only the group of steps in which a plan failed |
 //! | `save` | writes the plan and the reports of a failure |
 //! | `known` | matches failures against those that the user listed as known |
@@ -16,6 +17,7 @@
 
 pub mod blame;
 pub mod coverage;
+pub(crate) mod diagnosis;
 pub mod exit_status;
 pub mod interrupt;
 pub mod intervals;

@@ -42,12 +42,12 @@ use self::{
     source::PlanSource,
 };
 use crate::{
-    any::{AnyPlan, Systems},
+    any::{AnyPlan, Search, Systems},
     cli::{
         campaign::{
             blame,
             coverage::{self, RunRecord, gaps},
-            exit_status, interrupt,
+            diagnosis, exit_status, interrupt,
             planned::PlanRunner,
             pool::{FinishedJob, Pool},
         },
@@ -529,13 +529,16 @@ impl ResultHandler<'_> {
         let run =
             RunRecord { seed, is_spot_checked, ..RunRecord::new(plan, &done.result, &self.header.identity.known) };
 
-        // Every plan that gets saved needs its own run without faults, even if it replaces another. An unreadable
+        // Every plan that gets saved needs its own experiments, even if it replaces another. An unreadable
         // corpus is ignored here, because saving reports it.
         if run.class.is_violation()
             && !run.is_known
             && self.corpus.would_save(plan, &done, self.header).unwrap_or(false)
         {
-            done.blame = blame::run_without_faults(&self.pool, plan, &done.result.verdict, blame::NO_DISABLED_CHECKS)?;
+            let fingerprint = &done.result.verdict.fingerprint;
+            let is_first = !self.writer.state.failures.contains_key(fingerprint);
+            let search = if is_first { Search::Thorough } else { Search::Guess };
+            diagnosis::diagnose(&self.pool, plan, &mut done, blame::NO_DISABLED_CHECKS, search)?;
         }
 
         let saved = if is_failure { Some(self.save_failure(plan, &done)?) } else { None };

@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 pub use self::filter::LogFilter;
 use self::{print::ReplayedRun, seeds::SeedRuns};
 use crate::{
-    any::{AnyPlan, AnySystem, Systems},
+    any::{AnyPlan, AnySystem, Search, Systems},
     cli::{
         campaign::{
             self,
@@ -388,9 +388,13 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Fi
         // The run without faults never waits for a debugger, so it gets the ordinary timeout.
         let run_timeout = args.pool.pool(pool.system).run_timeout;
         let control_pool = Pool { log_filter: None, run_timeout, ..pool };
-        let run_control =
-            || campaign::blame::run_without_faults(&control_pool, plan, verdict, campaign::blame::NO_DISABLED_CHECKS);
-        done.blame = progress::during("running the plan without its faults", run_control)?;
+        let without_checks = campaign::blame::NO_DISABLED_CHECKS;
+        if args.json || args.smallest_loss || args.log.is_some() || args.record.is_some() {
+            let run_control = || campaign::blame::run_without_faults(&control_pool, plan, verdict, without_checks);
+            done.blame = progress::during("running the plan without its faults", run_control)?;
+        } else {
+            campaign::diagnosis::diagnose(&control_pool, plan, done, without_checks, Search::Thorough)?;
+        }
     }
     if args.timeline {
         output::print(&steps::timeline(pool, plan, &args.filter, &args.region)?);

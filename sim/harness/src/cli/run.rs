@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `summary` | the combined results, and the exit status |
 //! | `cases` | the failing cases of a user's test suite, each with its seeds and its cause |
-//! | `experiments` | the extra runs that explain a failure |
+//! | `experiments` | the extra runs that explain failures, and the grouping by cause |
 //! | `print` | prints the summary as text or JSON, and reports it to CI servers |
 
 mod cases;
@@ -18,14 +18,17 @@ mod print;
 mod summary;
 
 use std::{
-    cell::{LazyCell, OnceCell},
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
     path::{Path, PathBuf},
 };
 
 pub(super) use self::print::report;
-use self::summary::{FailedRun, Results, Summary};
+use self::{
+    experiments::{FirstFailure, Symptom},
+    summary::{FailedRun, Results, Summary},
+};
 use crate::{
     any::{AnySystem, PlanningResult, Systems},
     cli::{
@@ -47,7 +50,6 @@ use crate::{
         worker::Job,
     },
     plan::Nanos,
-    report::RunHistory,
     run::RunOptions,
     scenario::GenerateOptions,
     verdict::Class,
@@ -289,18 +291,9 @@ impl<'a> Jobs<'a> {
     }
 }
 
-/// The lowest-numbered job so far that failed with a given fingerprint. After the last job, only this one is rerun
-/// without its faults, and with just the failing group of its steps.
-struct FirstFailure {
-    number: u64,
-    /// The data for its HTML report. It is dropped for the other failures with this fingerprint.
-    history: Option<Box<RunHistory>>,
-}
-
 /// Runs all jobs, beginning with the job numbered `first`, and saves each failure immediately.
 ///
-/// Afterwards, it examines the first failure of each new fingerprint: it tries the failing round (a group of steps) as
-/// a shorter plan, and runs the plan without faults.
+/// Afterwards, it searches for the causes of the new failures.
 fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     let Jobs { tested, args, .. } = *jobs;
     let system = tested.system;
@@ -319,7 +312,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     };
 
     let mut results = Results::default();
-    let mut first_failures = BTreeMap::<String, FirstFailure>::new();
+    let mut first_failures = BTreeMap::<Symptom, FirstFailure>::new();
     let mut cancellation = None;
     // The range is empty if there are no jobs at all.
     let first_number = (first..total).take(1);
@@ -345,7 +338,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
 
         let files = save::save_failure(&args.out, &plan, &done, &build);
         let history = done.history.take();
-        let failure = FailedRun { plan, done, files, experiments: OnceCell::new() };
+        let failure = FailedRun { symptom: Symptom::of(&done.result), plan, done, files };
         let fingerprint = &failure.done.result.verdict.fingerprint;
         // Installed programs are slow, and the report comes only after the last run. So announce a new failure now.
         if system.needs_system_file
@@ -353,13 +346,13 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
             && let Ok(files) = &failure.files
             && class.is_violation()
             && !failure.is_known()
-            && !first_failures.contains_key(fingerprint)
+            && first_failures.keys().all(|symptom| symptom.fingerprint != *fingerprint)
         {
             let line = format!("failed with {}, saved as {}\n", text::inline(fingerprint), files.plan.display());
             bar.suspend(|| output::print_error(&line));
         }
-        if !failure.is_known() && first_failures.get(fingerprint).is_none_or(|first| number < first.number) {
-            first_failures.insert(fingerprint.clone(), FirstFailure { number, history });
+        if !failure.is_known() && first_failures.get(&failure.symptom).is_none_or(|first| number < first.number) {
+            first_failures.insert(failure.symptom.clone(), FirstFailure { number, history });
         }
 
         let matches_until = args.until.is_reached(&failure.plan.body.known_failures, &failure.plan, &failure.done);
@@ -372,24 +365,10 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     })?;
     drop(cancellation);
 
-    // Runs finish in any order, so only now do we know the first failure of each fingerprint.
-    bar.set_message("running the failures without their faults");
-    for FirstFailure { number, history } in first_failures.into_values() {
-        let FailedRun { plan, done, files, .. } = results.failures.get_mut(&number).expect("it is one of the failures");
-        done.history = history;
-        let single_round = campaign::round::run_failing_round(&pool, plan, done, &args.without_check)?;
-        let is_replaced = single_round.is_some();
-        if let Some((round_plan, round_done)) = single_round {
-            *plan = round_plan;
-            *done = round_done;
-        }
-        done.blame = campaign::blame::run_without_faults(&pool, plan, &done.result.verdict, &args.without_check)?;
-        if is_replaced || done.blame.is_some() {
-            *files = save::save_failure(&args.out, plan, done, &build);
-        }
-    }
     add_pages_of_known_failures(&runner, &mut results, &args.out)?;
     bar.finish_and_clear();
+    // Runs finish in any order, so only now do we know the first failure of each symptom.
+    experiments::examine(&pool, args, first_failures.into_values().collect(), &mut results)?;
     Ok(results)
 }
 

@@ -17,12 +17,12 @@ use std::{
 use indicatif::ProgressBar;
 
 use crate::{
-    any::{AnyPlan, AnySystem, Depth, Systems},
+    any::{AnyPlan, AnySystem, Depth, Search, Systems},
     cli::{
         called,
         campaign::{
             self, interrupt, known,
-            pool::{self, Pool},
+            pool::{self, FinishedJob, Pool},
             save,
         },
         exit, input,
@@ -32,7 +32,7 @@ use crate::{
         worker::Job,
     },
     plan::{Nanos, to_toml_comment},
-    report::RunHistory,
+    report::{RunHistory, blame::Blame, cause},
     result::RunResult,
     verdict::Class,
 };
@@ -115,15 +115,22 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
 
     let save = |best: &ShrunkPlan| save::write_atomically(&out, &best.file_text()).map_err(input::save_error);
-    let shrunk = shrinker.search(&plan, first, save)?;
+    let mut shrunk = shrinker.search(&plan, first, save)?;
     save(&shrunk)?;
+    shrunk.diagnose(&shrinker.pool, Search::Guess)?;
+    let experiments = any_failure::experiments(&shrunk.plan, &shrunk.result, Depth::Until(deadline));
+    if let Some(story) = &mut shrunk.result.story {
+        story.experiments.extend_from_slice(&experiments);
+        save(&shrunk)?;
+    }
     let page = progress::during("writing the HTML report", || {
         shrunk.write_page(&shrinker.pool, &out, args.budget.duration())
     })?;
 
     let ShrunkPlan { plan: smallest, result, .. } = &shrunk;
     let progress = progress_line(&shrunk, plan.body.steps.len());
-    let explanation = any_failure::explanation_with_depth(smallest, result, Depth::Until(deadline));
+    let explanation =
+        any_failure::confirmed_cause_lines(result) + &any_failure::format_explanation(smallest, result, &experiments);
     output::print_guarded(&format!(
         "{smallest}\n{}. {}\n{explanation}{progress}\nReproduce: {} replay {}\n{page}",
         any_failure::outcome_label(result.verdict.class, &result.verdict.check),
@@ -187,9 +194,20 @@ pub struct ShrunkPlan {
     pub attempts: u64,
     /// Whether the search tried every simplification, rather than being interrupted or running out of time.
     pub is_done: bool,
+    /// The result of running the plan without faults, once it is diagnosed.
+    blame: Option<Blame>,
 }
 
 impl ShrunkPlan {
+    /// Runs the experiments that name the guilty step, for the plan's comment and its HTML report.
+    pub fn diagnose(&mut self, pool: &Pool, search: Search) -> std::io::Result<()> {
+        let mut done = FinishedJob::new(0, self.result.clone(), String::new());
+        campaign::diagnosis::diagnose(pool, &self.plan, &mut done, campaign::blame::NO_DISABLED_CHECKS, search)?;
+        self.result = done.result;
+        self.blame = done.blame;
+        Ok(())
+    }
+
     /// Writes the HTML report beside the shrunk plan's file, and returns the "Report:" line that names it. `budget` is
     /// the time limit that shrinking had. Returns an empty string, and writes nothing, if the plan was not verified in
     /// a fresh process.
@@ -205,13 +223,7 @@ impl ShrunkPlan {
         };
 
         let page = plan_file.with_extension("html");
-        let blame = campaign::blame::run_without_faults(
-            pool,
-            &self.plan,
-            &self.result.verdict,
-            campaign::blame::NO_DISABLED_CHECKS,
-        )?;
-        report::write_html(&page, plan_file, &self.plan, &self.result, history, &comparisons, blame.as_ref())?;
+        report::write_html(&page, plan_file, &self.plan, &self.result, history, &comparisons, self.blame.as_ref())?;
         Ok(format!("Report:    {}{timeout_note}\n", page.display()))
     }
 
@@ -237,6 +249,9 @@ impl ShrunkPlan {
             if self.plan.defects.iter().any(|id| id == defect.id()) {
                 text.push_str(&format!("defect {}: {}\n", defect.id(), defect.doc().trim()));
             }
+        }
+        if self.result.guilty_step().is_some() {
+            text.push_str(&format!("\n{}\n", cause::lines(&self.result).join("\n")));
         }
         if !self.result.timeline.is_empty() {
             text.push_str(&format!("\nTimeline since the first step:\n{}\n", self.result.timeline.join("\n")));
@@ -321,6 +336,7 @@ impl Shrinker {
             history: None,
             attempts: 0,
             is_done: false,
+            blame: None,
         };
         let bar = progress::spinner();
         bar.set_message(format!("{} steps", plan.body.steps.len()));

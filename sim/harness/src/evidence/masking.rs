@@ -30,6 +30,9 @@ impl RunResult {
             }
             rewrite(subject);
         }
+        for damage in story.iter_mut().flat_map(|story| &mut story.file_damages) {
+            damage.texts_mut().for_each(rewrite);
+        }
         for line in last_events.iter_mut().chain(timeline) {
             rewrite(line);
         }

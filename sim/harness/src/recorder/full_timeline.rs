@@ -58,6 +58,7 @@ pub(super) struct FullTimeline {
 
 /// One formatted line of the full timeline.
 struct Line {
+    time_ns: u64,
     /// If the line is shown only if its kind of event turns out to be rare in this run, the index of that kind in
     /// `fact_specs`. `None` for a line that is always shown.
     minor_fact: Option<usize>,
@@ -176,7 +177,11 @@ impl FullTimeline {
     /// dropped later unless the kind of event with that index stays rare.
     fn push_line(&mut self, now_ns: u64, minor_fact: Option<usize>, text: &str) {
         if let Some(began_ns) = self.began_ns {
-            self.lines.push(Line { minor_fact, text: with_timestamp(now_ns.saturating_sub(began_ns), text) });
+            self.lines.push(Line {
+                time_ns: now_ns,
+                minor_fact,
+                text: with_timestamp(now_ns.saturating_sub(began_ns), text),
+            });
         }
     }
 
@@ -187,6 +192,8 @@ impl FullTimeline {
             self.push_line(record.time_ns, None, &describe_violation(record));
         }
 
+        // A system may report an event late, such as a panic that a server survived.
+        self.lines.sort_by_key(|line| line.time_ns);
         let is_rare = |fact_index: usize| self.minor_fact_counts[fact_index] <= RARE_FACT_COUNT_MAX;
         let is_shown = |line: &Line| !line.text.is_empty() && line.minor_fact.is_none_or(is_rare);
         self.lines.into_iter().filter(is_shown).map(|line| line.text).collect()

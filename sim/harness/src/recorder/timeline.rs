@@ -57,6 +57,11 @@ pub(crate) fn shortened(lines: &[String], tail_lines: usize) -> Vec<String> {
     shown
 }
 
+/// Returns a formatted timeline without the mark on the last fault, which only distracts from a confirmed cause.
+pub(crate) fn without_last_fault_mark(lines: &[String]) -> Vec<String> {
+    lines.iter().map(|line| line.strip_suffix(LAST_FAULT_SUFFIX).unwrap_or(line).to_owned()).collect()
+}
+
 /// Prefixes a timeline line with its time, as in `   1.250s  text`. `elapsed_ns` counts from when the steps began.
 pub(super) fn with_timestamp(elapsed_ns: u64, text: &str) -> String {
     let millis = elapsed_ns / 1_000_000;
@@ -177,14 +182,19 @@ impl<S: System> Timeline<S> {
     /// Formats the timeline of a failed run. It collapses crash loops, marks the first error and the last fault before
     /// it, and ends with the violation.
     pub(super) fn lines(&self, record: &ViolationRecord, state: &S::State, effects: &Effects) -> Vec<String> {
-        let entries: Vec<_> = self.older.iter().chain(&self.recent).collect();
+        let mut entries: Vec<_> = self.older.iter().chain(&self.recent).collect();
+        // A system may report an event late, such as a panic that a server survived.
+        entries.sort_by_key(|(time_ns, _)| *time_ns);
+        if S::NEEDS_SYSTEM_FILE {
+            entries.retain(|(time_ns, _)| *time_ns <= record.time_ns);
+        }
 
         let process_events: Vec<ProcessEvent> =
             entries.iter().enumerate().filter_map(|(position, (_, entry))| entry.to_process_event(position)).collect();
         let describe_at = |position: usize| self.describe(&entries[position].1, state);
-        let began_ns = self.began_ns.unwrap_or_default();
+        let period = self.began_ns.unwrap_or_default()..record.time_ns;
         let crashes =
-            CrashAnalysis::new(&process_events, record.violation.node, S::NEEDS_SYSTEM_FILE, began_ns, &describe_at);
+            CrashAnalysis::new(&process_events, record.violation.node, S::NEEDS_SYSTEM_FILE, period, &describe_at);
 
         let before_first_error = &entries[..crashes.first_error.unwrap_or(entries.len())];
         let last_fault = before_first_error.iter().rposition(|(_, entry)| entry.is_effective_fault(effects));

@@ -3,7 +3,7 @@
 //! A crash loop produces hundreds of events, which would crowd out the fault and the first failed start. The terminal
 //! timeline and the HTML report both use this analysis, so that they tell the same story.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use crate::{
     event::{Body, Event, Exit, NodeId, SimulatorEvent},
@@ -98,13 +98,13 @@ impl CrashAnalysis {
     /// `exits_are_checked` says that the checkers report every exit that they do not excuse. The first error is then
     /// only the exit that ended the run, or the beginning of a crash loop that lasted until its end.
     ///
-    /// `began_ns` is when the plan's steps began. `describe` returns the description of the event at a position,
-    /// without its process name.
+    /// The range lasts from when the plan's steps began until the violation. `describe` returns the description of the
+    /// event at a position, without its process name.
     pub fn new(
         events: &[ProcessEvent],
         failed_node: Option<NodeId>,
         exits_are_checked: bool,
-        began_ns: u64,
+        Range { start: began_ns, end: ended_ns }: Range<u64>,
         describe: &dyn Fn(usize) -> String,
     ) -> Self {
         let mut events_by_node = BTreeMap::<NodeId, Vec<ProcessEvent>>::new();
@@ -130,6 +130,9 @@ impl CrashAnalysis {
             if exits_are_checked {
                 let series = final_equal_exits(&incarnations);
                 let Some(Some(first)) = series.first() else { continue };
+                if matches!(incarnations.last(), Some(None)) && has_outlived(events, series, ended_ns) {
+                    continue;
+                }
                 let is_loop = series.len() > 1;
                 if failed_node == Some(*node) && (is_loop || matches!(incarnations.last(), Some(Some(_)))) {
                     unrecovered_exit = Some(first.exit_position);
@@ -218,6 +221,16 @@ fn final_equal_exits<'i, 'e>(incarnations: &'i [Option<ExitedIncarnation<'e>>]) 
     finished.chunk_by(exited_the_same_way).next_back().unwrap_or_default()
 }
 
+/// Whether the last incarnation among a process's `events` has, by `ended_ns`, lived more than twice as long as any in
+/// the `series` of exits before it. The process then got over these exits.
+fn has_outlived(events: &[ProcessEvent], series: &[Option<ExitedIncarnation<'_>>], ended_ns: u64) -> bool {
+    let Some(start) = events.iter().rfind(|event| event.kind == LifecycleKind::Start) else { return false };
+    series.iter().flatten().all(|ExitedIncarnation { events, .. }| {
+        let lifetime_ns = events[events.len() - 1].time_ns.saturating_sub(events[0].time_ns);
+        ended_ns.saturating_sub(start.time_ns) / 2 > lifetime_ns
+    })
+}
+
 /// Returns the position of the exit from which a process never recovered: the first in the unbroken series of exits at
 /// the end of `incarnations`. There is one item for each start of the process, which is `None` if the process then did
 /// not exit by itself.
@@ -251,9 +264,9 @@ mod tests {
 
         let describe = |position: usize| events[position].1.to_owned();
         let failed_node = Some(0);
-        let began_ns = 0;
+        let period = 0..u64::MAX;
         let exits_are_checked = false;
-        let analysis = CrashAnalysis::new(&process_events, failed_node, exits_are_checked, began_ns, &describe);
+        let analysis = CrashAnalysis::new(&process_events, failed_node, exits_are_checked, period, &describe);
         let line = |position| match analysis.edits.get(&position) {
             Some(Edit::Hide) => None,
             Some(Edit::Replace(text)) => Some(text.clone()),

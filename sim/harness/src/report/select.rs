@@ -150,7 +150,8 @@ fn analyze_crashes<S: System>(
 
     let failed_node = violation.and_then(|record| record.violation.node);
     let describe = |position| describe_entry(recording, position, state);
-    CrashAnalysis::new(&server_events, failed_node, S::NEEDS_SYSTEM_FILE, recording.began_ns, &describe)
+    let period = recording.began_ns..violation.map_or(u64::MAX, |record| record.time_ns);
+    CrashAnalysis::new(&server_events, failed_node, S::NEEDS_SYSTEM_FILE, period, &describe)
 }
 
 /// Converts the selected entries of a recording to [`Moment`]s, the rows of a report's timeline.

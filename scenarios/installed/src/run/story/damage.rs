@@ -2,9 +2,14 @@
 //!
 //! The strongest evidence is that the failure, or a new warning of a server, names a file that a fault affected.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeSet};
 
-use harness::{cli::output::counted, recorder::Record};
+use harness::{
+    Body,
+    cli::output::counted,
+    recorder::Record,
+    result::cause::{Cause, FileDamage},
+};
 
 use super::{
     Fault, StoryLine, TERMINATING_STEPS, effective_faults,
@@ -13,6 +18,7 @@ use super::{
     warnings::{self, Warning},
 };
 use crate::{
+    facts::Fact,
     run::core::Core,
     spec::{
         choices::{self, Choice, ChoiceKind},
@@ -36,6 +42,10 @@ struct Damage<'f> {
     node: usize,
     files: Vec<AffectedFile>,
     clues: Clues,
+    /// The index of the last new warning that names one of the files, with no other fault on that file in between.
+    warning: Option<usize>,
+    /// Whether the failure or a warning names the first of the files.
+    is_first_file_named: bool,
 }
 
 /// The evidence that connects a fault with the failure. The fields are in descending order of weight.
@@ -47,12 +57,19 @@ struct Clues {
     fails_write_of_item: bool,
     /// The fault came after the lost item was last seen intact.
     is_suspect_for_item: bool,
-    /// The index of the last new warning that names one of the files, with no other fault on that file in between.
-    named_by_warning: Option<usize>,
+    /// A new warning names one of the files.
+    is_named_by_warning: bool,
+    /// Of the faults that a warning points to, this is the first after the last successful `check`. Later ones hit a
+    /// system that may already be broken.
+    is_first_since_check: bool,
     /// The fault hit the machine on which the failure was detected.
     is_on_failed_node: bool,
     /// The fault did more than to interrupt the server.
     has_damaged_file: bool,
+    /// A power loss took away a whole file.
+    has_lost_file: bool,
+    /// The fault affected more than a directory.
+    has_regular_file: bool,
 }
 
 /// Adds to `record` the files that the likeliest faults damaged, the new warnings, the disk model and the choices. It
@@ -73,25 +90,41 @@ pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
 
     let message = format!("{} {}", failure.message, failure.quoted);
     let mut damages = find_damages(core, &faults, &warnings);
-    for Damage { fault, node, files, clues } in &mut damages {
+    for Damage { fault, node, files, clues, is_first_file_named, .. } in &mut damages {
         files.sort_by_cached_key(|file| !file.is_named_in(&message));
         clues.is_named_by_failure = files[0].is_named_in(&message);
+        *is_first_file_named |= clues.is_named_by_failure;
         clues.fails_write_of_item = matches!(files[0].effect, Effect::FailedCall(_))
             && item.as_ref().is_some_and(|item| item.write.was_pending_at(fault.at_ns));
         clues.is_suspect_for_item = story.suspects.contains(&fault.position);
         clues.is_on_failed_node = failed_node == Some(*node);
-        clues.has_damaged_file = files.iter().any(AffectedFile::is_damaged);
     }
-    damages.retain(|damage| item.is_none() || damage.clues.is_suspect_for_item || damage.clues.are_direct());
+    let is_plausible = |clues: Clues| item.is_none() || clues.is_suspect_for_item || clues.are_direct();
     damages.sort_by_key(|damage| {
         let rank_for_item = story.suspects.iter().position(|position| *position == damage.fault.position);
-        (Reverse(damage.clues), rank_for_item, Reverse(damage.fault.at_ns))
+        (!is_plausible(damage.clues), Reverse(damage.clues), rank_for_item, Reverse(damage.fault.at_ns))
     });
     let has_direct_clue = damages.first().is_some_and(|damage| damage.clues.are_direct());
-    damages.retain(|damage| !has_direct_clue || damage.clues.are_direct());
+    let is_suspect =
+        |damage: &Damage<'_>| is_plausible(damage.clues) && (!has_direct_clue || damage.clues.are_direct());
+    let item_suspect = faults.iter().find(|fault| story.suspects.first() == Some(&fault.position));
+    let is_news = |warning: &Warning<'_>| !failure.message.contains(warning.line.trim());
+    for damage in &damages {
+        let warning = damage.own_warning(&faults, &warnings).filter(|warning| is_news(warning));
+        let lines = [damage.line(core)].into_iter().chain(warning.map(|warning| quote(core, mask, warning)));
+        story.file_damages.push(FileDamage {
+            step: damage.fault.position,
+            cause: damage.cause(core),
+            is_suspect: is_suspect(damage),
+            has_direct_clue: damage.clues.are_direct(),
+            has_lost_data: damage.files.iter().any(|file| matches!(file.effect, Effect::Lost(_))),
+            revealing_step: damage.revealing_restart(&faults, &warnings, item_suspect).map(|fault| fault.position),
+            lines: lines.map(|line| line.format(core.faults_began_ns())).collect(),
+        });
+    }
+    damages.retain(is_suspect);
     damages.truncate(FAULTS_SHOWN_MAX);
 
-    let item_suspect = faults.iter().find(|fault| story.suspects.first() == Some(&fault.position));
     let mut lines: Vec<StoryLine> = damages.iter().map(|damage| damage.line(core)).collect();
     for line in lines.iter_mut().skip(1) {
         line.text.insert_str(0, "less likely, ");
@@ -107,10 +140,12 @@ pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
     let since_ns = damages.first().map(|damage| damage.fault).or(item_suspect).unwrap_or(first_fault).at_ns;
     let node = damages.first().map(|damage| damage.node).or(failed_node);
     // Quote the warning that points to each fault, and then the first ones after the likeliest fault.
-    let is_clue = |index: usize| damages.iter().any(|damage| damage.clues.named_by_warning == Some(index));
+    let is_clue = |index: usize| damages.iter().any(|damage| damage.warning == Some(index));
     let mut quoted: Vec<_> = warnings.iter().enumerate().collect();
     quoted.retain(|(index, warning)| is_clue(*index) || warning.at_ns >= since_ns);
-    quoted.retain(|(_, warning)| !failure.message.contains(warning.line.trim()));
+    // The story of an item says more than the warnings of machines without a damaged file.
+    let is_near_damage = |warning: &Warning<'_>| damages.iter().any(|damage| damage.precedes(warning));
+    quoted.retain(|(_, warning)| is_news(warning) && (item.is_none() || is_near_damage(warning)));
     quoted.sort_by_key(|(index, warning)| (!is_clue(*index), Some(warning.node) != node));
     lines.extend(quoted.iter().take(WARNINGS_SHOWN_MAX).map(|(_, warning)| quote(core, mask, warning)));
     lines.sort_by_key(|line| line.at_ns);
@@ -126,26 +161,52 @@ fn find_damages<'f>(core: &Core<'_>, faults: &'f [Fault], warnings: &[Warning<'_
         let Some(node) = fault.node.or(core.implied_node(fault.position)) else { continue };
         let files = files::affected_by(core, fault, node);
         if !files.is_empty() {
-            damages.push(Damage { fault, node, files, clues: Clues::default() });
+            damages.push(Damage {
+                fault,
+                node,
+                files,
+                clues: Clues::default(),
+                warning: None,
+                is_first_file_named: false,
+            });
         }
     }
     for (index, warning) in warnings.iter().enumerate() {
         if let Some(damage) = damages.iter_mut().rfind(|damage| damage.is_named_by(warning)) {
-            damage.clues.named_by_warning = Some(index);
+            damage.warning = Some(index);
+            damage.is_first_file_named = true;
             damage.files.sort_by_cached_key(|file| !file.is_named_in(warning.line));
         } else if let Some(damage) = damages.iter_mut().rfind(|damage| damage.precedes(warning))
             && damage.files.iter().any(|file| file.has_sibling_in(warning.line))
         {
-            damage.clues.named_by_warning = Some(index);
+            damage.warning = Some(index);
         }
     }
+    add_file_clues(core, &mut damages);
     damages
+}
+
+/// Fills in the clues that do not depend on the failure. `damages` are in chronological order.
+fn add_file_clues(core: &Core<'_>, damages: &mut [Damage<'_>]) {
+    let paths = damages.iter().flat_map(|damage| &damage.files).map(|file| &file.path);
+    let directories: BTreeSet<String> = paths.filter_map(|path| Some(path.rsplit_once('/')?.0.to_owned())).collect();
+    for Damage { files, clues, warning, .. } in damages.iter_mut() {
+        clues.is_named_by_warning = warning.is_some();
+        clues.has_damaged_file = files.iter().any(AffectedFile::is_damaged);
+        clues.has_lost_file = files.iter().any(AffectedFile::is_gone);
+        clues.has_regular_file = files.iter().any(|file| !directories.contains(&file.path));
+    }
+    if let Some(check) = core.journal.entries().iter().rfind(|entry| matches!(entry.body, Body::Node(Fact::Checked {})))
+        && let Some(first) = damages.iter_mut().find(|it| it.warning.is_some() && it.fault.at_ns >= check.at_ns)
+    {
+        first.clues.is_first_since_check = true;
+    }
 }
 
 impl Clues {
     /// Whether more than the time and the machine connect the fault with the failure.
     fn are_direct(self) -> bool {
-        self.is_named_by_failure || self.fails_write_of_item || self.named_by_warning.is_some()
+        self.is_named_by_failure || self.fails_write_of_item || self.is_named_by_warning
     }
 }
 
@@ -157,7 +218,28 @@ impl Damage<'_> {
 
     /// Whether `warning` comes from the same machine, follows the fault, and names one of its files.
     fn is_named_by(&self, warning: &Warning<'_>) -> bool {
-        self.precedes(warning) && self.files.iter().any(|file| file.is_named_in(warning.line))
+        // Servers often warn about a leftover file and carry on, so that must not distract from a lost one.
+        let is_harmless = |file: &AffectedFile| file.is_leftover() && self.files.iter().any(AffectedFile::is_gone);
+        self.precedes(warning) && self.files.iter().any(|file| file.is_named_in(warning.line) && !is_harmless(file))
+    }
+
+    /// Returns the warning that names one of the files, or else the machine's last one before its next fault.
+    fn own_warning<'w>(&self, faults: &[Fault], warnings: &'w [Warning<'w>]) -> Option<&'w Warning<'w>> {
+        if let Some(index) = self.warning {
+            return warnings.get(index);
+        }
+        let next = faults.iter().find(|fault| fault.node == Some(self.node) && fault.at_ns > self.fault.at_ns);
+        warnings.iter().rfind(|warning| self.precedes(warning) && next.is_none_or(|next| warning.at_ns < next.at_ns))
+    }
+
+    /// Returns the fault with its first file, unless other files are just as likely to matter.
+    fn cause(&self, core: &Core<'_>) -> Option<Cause> {
+        let first = &self.files[0];
+        let place = first.place();
+        let has_rival = self.files.iter().any(|file| file.rank() <= first.rank() && file.place() != place);
+        let fault = self.fault.action.step_kind().as_str().to_owned();
+        let machine = core.machine_kind(self.node).to_string();
+        (self.is_first_file_named || !has_rival).then_some(Cause { fault, machine, place })
     }
 
     /// Returns the later restart of the same machine after which the damage first showed: the one after which the item
@@ -182,7 +264,7 @@ impl Damage<'_> {
 
     /// Returns the report line with the step and its files.
     fn line(&self, core: &Core<'_>) -> StoryLine {
-        let shown = if self.clues.is_named_by_failure { 1 } else { FILES_SHOWN_MAX };
+        let shown = if self.is_first_file_named { 1 } else { FILES_SHOWN_MAX };
         let mut clauses: Vec<String> = self.files.iter().take(shown).map(AffectedFile::describe).collect();
         if self.files.len() > shown {
             clauses.push(format!("it affects {}", counted((self.files.len() - shown) as u64, "other file")));

@@ -1,11 +1,11 @@
 //! Lists the files that a fault truncated, lost or interrupted.
 
-use harness::{Body, plan::Nanos};
+use harness::{Body, plan::Nanos, result::cause::Place};
 use machine::{cluster::HostId, disk::FileLoss};
 
 use super::{Fault, TERMINATING_STEPS};
 use crate::{
-    facts::Fact,
+    facts::{Fact, path_pattern},
     run::{
         core::{Core, FileChange},
         parts::missing_files::mentions_file,
@@ -69,12 +69,49 @@ pub fn affected_by(core: &Core<'_>, fault: &Fault, node: usize) -> Vec<AffectedF
         files.push(AffectedFile { path: last.path.clone(), effect: Effect::StoppedAfter(last.change) });
     }
     files.retain(|file| !file.path.is_empty());
-    // A lost rename replaces a whole file, whereas most programs expect to lose the unsynced end of one.
-    files.sort_by_key(|file| !matches!(file.effect, Effect::Lost(FileLoss::Rename { .. })));
+    files.sort_by_key(AffectedFile::rank);
     files
 }
 
 impl AffectedFile {
+    /// Ranks the effect, the most harmful first. A lost rename or name takes away a whole file, whereas most programs
+    /// expect to lose the unsynced end of one, or to find one that they had removed.
+    pub fn rank(&self) -> u8 {
+        match self.effect {
+            Effect::Lost(FileLoss::Rename { .. }) => 0,
+            Effect::Lost(FileLoss::Name) => 1,
+            Effect::Lost(FileLoss::Tail { .. } | FileLoss::Writes) | Effect::FailedCall(_) | Effect::Corrupted(_) => 2,
+            Effect::Lost(FileLoss::Removal) => 3,
+            Effect::StoppedBefore(_) | Effect::StoppedAfter(_) => 4,
+        }
+    }
+
+    /// Whether a power loss took away the whole file.
+    pub fn is_gone(&self) -> bool {
+        matches!(self.effect, Effect::Lost(FileLoss::Rename { .. } | FileLoss::Name))
+    }
+
+    /// Whether a power loss brought back a removed file.
+    pub fn is_leftover(&self) -> bool {
+        matches!(self.effect, Effect::Lost(FileLoss::Removal))
+    }
+
+    /// Returns the file and the effect in a form that is the same in other runs with this bug.
+    pub fn place(&self) -> Place {
+        let effect = match &self.effect {
+            Effect::Lost(FileLoss::Name) => "loss".to_owned(),
+            Effect::Lost(FileLoss::Removal) => "lost removal".to_owned(),
+            Effect::Lost(FileLoss::Rename { .. }) => "lost rename".to_owned(),
+            Effect::Lost(FileLoss::Tail { .. } | FileLoss::Writes) => "lost writes".to_owned(),
+            Effect::FailedCall(call) => format!("failed {call}"),
+            Effect::Corrupted(_) => "corruption".to_owned(),
+            Effect::StoppedBefore(_) | Effect::StoppedAfter(_) => "interrupted update".to_owned(),
+        };
+        // Different operations may replace the same file, and only their temporary names tell them apart.
+        let path = if let Effect::Lost(FileLoss::Rename { from }) = &self.effect { from } else { &self.path };
+        Place::File { file: path_pattern(path), effect }
+    }
+
     /// Whether the fault certainly changed or withheld data. A mere interruption often does no harm.
     pub fn is_damaged(&self) -> bool {
         match self.effect {

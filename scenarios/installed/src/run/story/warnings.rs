@@ -36,6 +36,10 @@ pub fn find_new<'j>(core: &'j Core<'_>, first_fault_ns: u64, failed_ns: u64) -> 
         if entry.at_ns > failed_ns || !core.machines.nodes().contains(&entry.host) || !is_warning(line) {
             continue;
         }
+        // Every fault breaks connections, so these errors say nothing about the damage.
+        if log_tail::names_network_error(line) {
+            continue;
+        }
         let wording = log_tail::cause_with_files(line);
         if entry.at_ns < first_fault_ns {
             usual.insert(wording);

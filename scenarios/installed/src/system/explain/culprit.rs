@@ -1,177 +1,333 @@
-//! Reruns a failing plan to find the fault that triggers its failure, and to test whether a missing item is only late.
+//! Reruns a failing plan to find the guilty fault.
 //!
-//! Runs are deterministic, so a plan with its later faults disabled behaves identically up to the first of them. A
-//! bisection can therefore find the shortest prefix of the faults that still fails. It starts at the most likely
-//! suspect, and so usually needs only two runs.
+//! A suspect is guilty if the plan that is [cut](Cut) down to it fails, and passes without it. That usually takes two
+//! short runs. Only if the guesses are wrong does a bisection find the shortest prefix of the faults that still fails.
+//! It relies on determinism: a plan with its later faults disabled behaves identically up to the first of them.
 
-use harness::{Plan, RunOptions, System as _, cli::interrupt, plan::Nanos, result::RunResult, verdict::Class};
+use std::collections::BTreeMap;
+
+use harness::{
+    Plan,
+    any::{AnyPlan, CutPlan, Diagnosis, RunVariant, Search},
+    plan::{FactValue, When},
+    result::{
+        RunResult,
+        cause::{Cause, FileDamage, GuiltyStep, Place},
+    },
+    verdict::Class,
+};
+use machine::disk::DiskModel;
 
 use crate::{
-    run::{
-        self,
-        used::{RunNotes, StepTiming},
-    },
+    run::{self, used::RunNotes},
     spec::{
-        Installed, secrets,
+        Installed,
+        faults::effective_disk_model,
+        secrets::Mask,
         steps::{Action, StepKind},
     },
-    system::faults::InjectedFaults,
+    system::{
+        cuts::{Cut, Extent},
+        faults::InjectedFaults,
+        shrink::sweeps,
+    },
 };
 
-/// The total number of system calls that the extra runs may make to bisect a failing plan's faults. The budget counts
-/// calls instead of time, so that reports are reproducible.
-const BISECTION_CALLS_MAX: u64 = 2_000_000;
+/// The number of system calls after which the search tests no further fault. The budget counts calls instead of time,
+/// so that reports are reproducible.
+const SEARCH_CALLS_MAX: u64 = 2_000_000;
 
-/// The number of system calls that an extra run may spend waiting, to see whether a missing item, such as a job or a
-/// message, arrives late.
-const LATE_ITEM_CALLS_MAX: u64 = 500_000;
+/// The number of suspects that are tested before a bisection.
+const GUESSES_MAX: usize = 2;
 
-/// The longest simulated time that an extra run waits for a missing item. Task queues often redeliver a lost job after
-/// one hour.
-const LATE_ITEM_WAIT_MAX: Nanos = Nanos::secs(2 * 3600);
-
-/// An extra run that waits for a missing item is worthwhile only if it can wait at least this many times as long as the
-/// system file's `recovery` time.
-const LATE_ITEM_WAIT_FACTOR_MIN: u64 = 3;
-
-/// The result of bisecting a failing plan's faults.
-#[derive(Default)]
-pub struct Culprit {
-    /// The report lines that name the fault that triggers the failure. Empty if the bisection showed nothing.
-    pub lines: Vec<String>,
-    /// Whether the bisection ended with a failing prefix of the faults that contains no power loss. Lost writes then
-    /// cannot be the cause.
-    pub fails_without_power_loss: bool,
-}
-
-/// Bisects the faults of a failing run, to find the earliest one after which the plan fails with the same fingerprint.
-/// Faults that happen at the same instant count as one.
-///
-/// Returns an empty result if the run had fewer than two faults, contains a `sweep` step (which tries many power
-/// losses), or is too long to repeat twice within the budget.
-pub fn find_triggering_fault(plan: &Plan<Installed>, result: &RunResult) -> Culprit {
-    let faults = InjectedFaults::new(plan, result);
+/// Searches for the fault that causes the failure in `result`, and passes each extra run to `run`.
+pub fn find(original: &AnyPlan, result: &RunResult, search: Search, run: RunVariant<'_>) -> Diagnosis {
+    let plan = original.typed();
+    // If a `sweep` step found the failure, the result comes from a plan with a single power loss instead.
+    let plan = sweeps::with_single_power_loss(&plan, result).unwrap_or(plan);
+    let faults = InjectedFaults::new(&plan, result);
     let has_sweep = plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Sweep);
     // `verdict.step` counts the run's system calls. It is zero after an endless loop, which rules out reruns, because
     // each would take many seconds.
-    let runs_max = BISECTION_CALLS_MAX.checked_div(result.verdict.step).unwrap_or(0);
-    if faults.count() < 2 || has_sweep || runs_max < 2 {
-        return Culprit::default();
+    if faults.count() == 0 || has_sweep || result.verdict.step == 0 || result.story.is_none() {
+        return Diagnosis::default();
     }
 
-    // The run fails in the same way with the first `upper` faults, but not with fewer than `lower`.
-    let mut lower = 0;
-    let mut upper = faults.count();
-    // First try stopping just after the most likely suspect, and then just before it.
-    let mut guesses = [faults.suspects[0] + 1, faults.suspects[0]].into_iter();
-    for _ in 0..runs_max {
-        if lower >= upper || interrupt::happened() {
-            break;
+    let unrecorded = Plan { recorded: None, trigger: Vec::new(), ..plan.clone() };
+    let results = BTreeMap::from([(unrecorded.to_string(), result.clone())]);
+    let mut experiments =
+        Experiments { original, plan: &plan, result, faults: &faults, run, results, calls: 0, other_symptom: None };
+    let mut diagnosis = match experiments.test_guesses() {
+        Some(diagnosis) => diagnosis,
+        None if search == Search::Thorough => experiments.bisect(),
+        None => Diagnosis::default(),
+    };
+    if diagnosis.guilty.is_none()
+        && let Some(other) = experiments.other_symptom
+    {
+        diagnosis.cut = other.cut;
+        diagnosis.lines.extend(other.lines);
+    }
+    let mask = Mask::for_system(&plan.setup);
+    for line in diagnosis.guilty.iter_mut().flat_map(|guilty| &mut guilty.lines).chain(&mut diagnosis.lines) {
+        *line = mask.hide(line);
+    }
+    diagnosis
+}
+
+/// The state of the search for one failure's cause. Faults are identified by their index in `faults`.
+struct Experiments<'a, 'r> {
+    original: &'a AnyPlan,
+    plan: &'a Plan<Installed>,
+    result: &'a RunResult,
+    faults: &'a InjectedFaults<'a>,
+    run: RunVariant<'r>,
+    /// The result of each plan so far, by its text, because different cuts often give the same plan.
+    results: BTreeMap<String, RunResult>,
+    /// The system calls of the extra runs so far.
+    calls: u64,
+    /// The first cut that failed in another way, with nothing to show that it is the same bug.
+    other_symptom: Option<Diagnosis>,
+}
+
+impl<'a> Experiments<'a, '_> {
+    /// Runs a variant of the plan. Returns `None` if that gives no verdict.
+    fn run(&mut self, plan: &Plan<Installed>, with_story: bool) -> Option<RunResult> {
+        let text = plan.to_string();
+        if !self.results.contains_key(&text) {
+            let mut result = (self.run)(&self.original.erase_plan(plan.clone()), with_story)?;
+            self.calls += result.verdict.step;
+            result.state = None;
+            self.results.insert(text.clone(), result);
+        }
+        let has_verdict = |result: &&RunResult| !matches!(result.verdict.class, Class::Harness | Class::Inconclusive);
+        self.results.get(&text).filter(has_verdict).cloned()
+    }
+
+    /// Runs a variant of the plan, and returns its result if the checkers found nothing.
+    fn passing(&mut self, plan: &Plan<Installed>) -> Option<RunResult> {
+        self.run(plan, false).filter(|result| !result.verdict.class.is_violation())
+    }
+
+    fn fails_alike(&self, result: &RunResult) -> bool {
+        result.verdict.fingerprint == self.result.verdict.fingerprint
+    }
+
+    /// Returns what a fault did to files in the original run.
+    fn damage(&self, index: usize) -> Option<&'a FileDamage> {
+        file_damages(self.result).iter().find(|damage| self.faults.index_of(damage.step) == Some(index))
+    }
+
+    /// Tests the faults that the failing run points to.
+    fn test_guesses(&mut self) -> Option<Diagnosis> {
+        let damages = file_damages(self.result).iter().filter(|damage| damage.is_suspect);
+        let mut guesses: Vec<usize> = damages.filter_map(|damage| self.faults.index_of(damage.step)).collect();
+        guesses.push(self.faults.suspects[0]);
+        guesses.dedup();
+        guesses.into_iter().take(GUESSES_MAX).find_map(|index| self.test(index))
+    }
+
+    /// Tests one fault, with the cheapest cut first.
+    fn test(&mut self, index: usize) -> Option<Diagnosis> {
+        let revealing = self.damage(index).and_then(|damage| self.faults.index_of(damage.revealing_step?));
+        let cuts = [(Extent::Alone, None), (Extent::Alone, revealing), (Extent::Prefix, revealing)];
+        cuts.into_iter().find_map(|(extent, revealing)| self.test_cut(index, extent, revealing))
+    }
+
+    /// Returns the diagnosis if this cut fails, and passes without the suspected fault.
+    fn test_cut(&mut self, index: usize, extent: Extent, revealing: Option<usize>) -> Option<Diagnosis> {
+        if self.calls >= SEARCH_CALLS_MAX {
+            return None;
+        }
+        let cut = Cut::new(self.plan, self.faults, index, extent, revealing);
+        let failed = self.run(&cut.plan, true).filter(|result| result.verdict.class.is_violation())?;
+        let control = self.passing(&cut.without_suspect())?;
+
+        let damage = self.damage(index);
+        let has_same_damage = extent == Extent::Prefix
+            || file_damages(&failed).iter().any(|again| {
+                cut.suspects.iter().any(|(position, _)| *position == again.step)
+                    && damage.is_some_and(|damage| damage.cause == again.cause)
+            });
+        let has_direct_clue = damage.is_some_and(|damage| damage.has_direct_clue);
+        let is_same_bug = self.fails_alike(&failed) || (has_direct_clue && has_same_damage);
+        if !is_same_bug && self.other_symptom.is_some() {
+            return None;
         }
 
-        let count = guesses.find(|count| (lower..upper).contains(count)).unwrap_or((lower + upper) / 2);
-        let prefix = faults.plan_disabling_from(count);
-        let verdict = run::run_plan(&prefix, &RunOptions::default(), Some(Installed::RUN_TIMEOUT)).verdict;
-        if verdict.class == Class::Harness {
-            break;
+        let is_shorter = cut.plan.steps.len() < self.plan.steps.len();
+        let mut diagnosis = Diagnosis { lines: self.describe_cut(index, &cut, &failed, is_shorter), ..<_>::default() };
+        if !super::is_lost_write_search_cheap(failed.verdict.step) || !is_same_bug {
+            diagnosis.lines.extend(self.test_ext4(&cut));
         }
-        if verdict.fingerprint == result.verdict.fingerprint {
-            upper = count;
+        if is_shorter || !self.fails_alike(&failed) {
+            diagnosis.cut = Some(CutPlan { plan: self.original.erase_plan(cut.plan.clone()), result: failed });
+        }
+        if !is_same_bug {
+            self.other_symptom = Some(diagnosis);
+            return None;
+        }
+
+        let damage = damage.filter(|damage| has_direct_clue || self.do_files_matter(&cut, damage));
+        let mut guilty = self.describe_guilty(index, damage, revealing);
+        guilty.cause = match damage {
+            Some(damage) => damage.cause.clone().filter(|_| has_same_damage),
+            // After other faults, this one may only reveal their damage.
+            None => self.cause_in_function(guilty.step).filter(|_| !cut.has_other_faults()),
+        };
+        diagnosis.guilty = Some(guilty);
+        let removes_command =
+            |(_, action): &(usize, Action)| matches!(action.step_kind(), StepKind::Admin | StepKind::Upgrade);
+        if !cut.has_other_faults() && !cut.suspects.iter().any(removes_command) {
+            diagnosis.control = Some(control.verdict);
+        }
+        Some(diagnosis)
+    }
+
+    /// Tests whether a crash is harmless if it spares the files. A server that loses data at every restart has one bug,
+    /// whichever file it happens to be writing.
+    fn do_files_matter(&mut self, cut: &Cut, damage: &FileDamage) -> bool {
+        let sparing = match cut.suspects[0].1.step_kind() {
+            StepKind::FailedCall | StepKind::Damage => return true,
+            StepKind::PowerLoss if damage.has_lost_data => cut.with_disk_model(DiskModel::Kill),
+            _ => cut.postponed(),
+        };
+        self.passing(&sparing).is_some()
+    }
+
+    /// If the suspect is a power loss on a weaker disk model than `ext4`, returns a line with the result on `ext4`.
+    fn test_ext4(&mut self, cut: &Cut) -> Option<String> {
+        let Action::PowerLoss { disk, .. } = cut.suspects[0].1 else { return None };
+        let model = effective_disk_model(&self.plan.setup, disk);
+        if model <= DiskModel::Ext4 {
+            return None;
+        }
+        let result = self.run(&cut.with_disk_model(DiskModel::Ext4), false)?;
+        Some(if result.verdict.class.is_violation() {
+            "it also fails with the disk model ext4".to_owned()
         } else {
-            lower = count + 1;
+            format!("it passes one run with the disk model ext4, so it may need the weaker guarantees of {model}")
+        })
+    }
+
+    /// Returns the cause for a step that waited for a function, or after which a program crashed in a known function.
+    fn cause_in_function(&self, position: usize) -> Option<Cause> {
+        let notes = RunNotes::from_result(self.result);
+        let step = &self.plan.steps[position];
+        let awaited = if let When::On(on) = &step.when { on.fields.get("function") } else { None };
+        let function = match awaited {
+            Some(FactValue::Text(function)) if step.action.step_kind() == StepKind::Hold => function.to_string(),
+            _ => notes.function?,
+        };
+        let machine = self.plan.setup.nodes.get(*notes.targets.get(&position)?)?.kind.clone();
+        Some(Cause { fault: step.action.step_kind().as_str().to_owned(), machine, place: Place::Function { function } })
+    }
+
+    /// Bisects the faults, to find the earliest one after which the plan fails with the same fingerprint.
+    fn bisect(&mut self) -> Diagnosis {
+        let control = self.run(&run::without_faults(self.plan), false);
+        let needs_no_fault = control.as_ref().is_some_and(|control| self.fails_alike(control));
+        let mut diagnosis = Diagnosis { control: control.map(|control| control.verdict), ..Diagnosis::default() };
+        if needs_no_fault {
+            return diagnosis;
         }
+
+        // The run fails in the same way with the first `upper` faults, but not with fewer than `lower`.
+        let mut lower = 0;
+        let mut upper = self.faults.count();
+        while lower < upper && self.calls + self.result.verdict.step <= SEARCH_CALLS_MAX {
+            let count = (lower + upper) / 2;
+            let Some(result) = self.run(&self.faults.plan_disabling_from(count), false) else { break };
+            if self.fails_alike(&result) {
+                upper = count;
+            } else {
+                lower = count + 1;
+            }
+        }
+        let mut prefix = (0..upper).flat_map(|index| self.faults.steps(index));
+        diagnosis.fails_without_power_loss =
+            !prefix.any(|timing| self.plan.steps[timing.position].action.step_kind() == StepKind::PowerLoss);
+
+        let Some(last) = upper.checked_sub(1) else {
+            diagnosis.lines.push("the failure also occurs without any step, so the knobs of the plan cause it".into());
+            return diagnosis;
+        };
+        let steps = self.name_steps(last);
+        if lower < upper {
+            if upper < self.faults.count() {
+                diagnosis.lines.push(format!("the failure also occurs if the faults stop after {steps}"));
+            }
+        } else if let Some(guilty) = self.confirm_earlier_damage(last) {
+            diagnosis
+                .lines
+                .push(format!("the faults up to {steps} are enough, but not without step {}", guilty.step + 1));
+            diagnosis.guilty = Some(guilty);
+        } else if let Some(confirmed) = self.test(last) {
+            return Diagnosis { control: diagnosis.control, ..confirmed };
+        } else {
+            diagnosis.lines.push(format!("the failure does not occur if the faults stop just before {steps}"));
+            diagnosis.guilty = Some(self.describe_guilty(last, self.damage(last), None));
+        }
+        diagnosis
     }
 
-    let mut failing_prefix = (0..upper).flat_map(|index| faults.steps(index));
-    let has_power_loss =
-        failing_prefix.any(|timing| plan.steps[timing.position].action.step_kind() == StepKind::PowerLoss);
-    let damage_lines = if lower >= upper { confirm_earlier_damage(&faults, upper) } else { None };
-    let lines = damage_lines.unwrap_or_else(|| describe_bisection(&faults, lower, upper));
-    Culprit { lines, fails_without_power_loss: !has_power_loss }
+    /// Tests the guess that a fault before `trigger` did the damage, by running the faults up to `trigger` without it.
+    fn confirm_earlier_damage(&mut self, trigger: usize) -> Option<GuiltyStep> {
+        let damaging = self.faults.damaging.filter(|index| *index < trigger)?;
+        let mut plan = self.faults.plan_disabling_from(trigger + 1);
+        for timing in self.faults.steps(damaging) {
+            plan.steps[timing.position].action = Action::Mark {};
+        }
+        self.passing(&plan)?;
+        Some(self.describe_guilty(damaging, self.damage(damaging), Some(trigger)))
+    }
+
+    /// Returns the report lines about a cut that failed, and that passed without its suspect.
+    fn describe_cut(&self, index: usize, cut: &Cut, failed: &RunResult, is_shorter: bool) -> Vec<String> {
+        let steps = self.name_steps(index);
+        let mut line = if is_shorter {
+            let (kept, all) = (cut.plan.steps.len(), self.plan.steps.len());
+            format!("a plan cut to {kept} of the {all} steps fails too, and passes without {steps}")
+        } else {
+            format!("the run passes without {steps}")
+        };
+        if cut.has_other_faults() {
+            line += "; it may also need its other faults";
+        }
+        let mut lines = vec![line];
+        if !self.fails_alike(failed) {
+            let detail = failed.verdict.detail.lines().next().unwrap_or_default();
+            lines.push(format!("the cut plan has another symptom: {detail}"));
+        }
+        lines
+    }
+
+    /// Describes a guilty fault, with its `damage` and the fault that reveals it.
+    fn describe_guilty(&self, index: usize, damage: Option<&FileDamage>, revealing: Option<usize>) -> GuiltyStep {
+        let first_step = |index| self.faults.steps(index).next().map_or(0, |timing| timing.position);
+        let mut lines = damage.map(|damage| damage.lines.clone()).unwrap_or_default();
+        for (fault, remark) in [(Some(index), ""), (revealing, "  <- only reveals the damage")] {
+            for timing in fault.into_iter().flat_map(|fault| self.faults.steps(fault)) {
+                if damage.is_none_or(|damage| damage.step != timing.position) {
+                    let millis = timing.at_ns / 1_000_000;
+                    let action = self.faults.resolved_action(timing.position).in_words();
+                    let number = timing.position + 1;
+                    lines.push(format!("{:>4}.{:03}s  step {number}: {action}{remark}", millis / 1000, millis % 1000));
+                }
+            }
+        }
+        let step = damage.map_or(first_step(index), |damage| damage.step);
+        GuiltyStep { step, revealing_step: revealing.map(first_step), cause: None, lines }
+    }
+
+    /// Names the steps of a fault, as in `step 3` or `steps 3, 4`.
+    fn name_steps(&self, index: usize) -> String {
+        let numbers: Vec<String> = self.faults.steps(index).map(|timing| (timing.position + 1).to_string()).collect();
+        format!("{} {}", if numbers.len() == 1 { "step" } else { "steps" }, numbers.join(", "))
+    }
 }
 
-/// Tests the guess that a fault before the triggering one did the damage, by running the first `count` faults without
-/// it. If that run passes, returns the report lines that name both faults.
-fn confirm_earlier_damage(faults: &InjectedFaults<'_>, count: usize) -> Option<Vec<String>> {
-    let damaging = faults.damaging.filter(|index| index + 1 < count)?;
-    let mut plan = faults.plan_disabling_from(count);
-    for timing in faults.steps(damaging) {
-        plan.steps[timing.position].action = Action::Mark {};
-    }
-    let class = run::run_plan(&plan, &RunOptions::default(), Some(Installed::RUN_TIMEOUT)).verdict.class;
-    if class != Class::Pass {
-        return None;
-    }
-    let damage = "the fault that does the damage (the run passes without it):";
-    let trigger = "the step that reveals it (the failure does not occur if the faults stop just before this one):";
-    Some([describe_fault(faults, damage, damaging), describe_fault(faults, trigger, count - 1)].concat())
-}
-
-/// Returns the report lines for a bisection which showed that the first `upper` faults reproduce the failure, and that
-/// fewer than `lower` do not. The two bounds differ if the bisection stopped early.
-fn describe_bisection(faults: &InjectedFaults<'_>, lower: usize, upper: usize) -> Vec<String> {
-    if upper == 0 {
-        return vec!["the failure also occurs without any step, so the knobs of the plan cause it".to_owned()];
-    }
-    let title = if lower >= upper {
-        "the fault that triggers the failure (it does not occur if the faults stop just before this one):"
-    } else if upper < faults.count() {
-        "the failure also occurs if the faults stop after this one; `shrink` finds the faults that it requires:"
-    } else {
-        return Vec::new();
-    };
-    describe_fault(faults, title, upper - 1)
-}
-
-/// Returns `title`, followed by a report line for each step of the fault with this index.
-fn describe_fault(faults: &InjectedFaults<'_>, title: &str, index: usize) -> Vec<String> {
-    let describe_step = |timing: &StepTiming| {
-        let seconds = timing.at_ns / 1_000_000_000;
-        let millis = timing.at_ns / 1_000_000 % 1000;
-        let action = faults.resolved_action(timing.position).in_words();
-        format!("  {seconds:>4}.{millis:03}s  step {}: {action}", timing.position + 1)
-    };
-    [title.to_owned()].into_iter().chain(faults.steps(index).map(describe_step)).collect()
-}
-
-/// Tests whether a missing item, such as a job or a message, was only late, by rerunning the plan with a much longer
-/// `recovery` time. Returns a report line with the result.
-///
-/// Returns `None` unless the run failed because an item never arrived while others arrived late. `budget_factor`
-/// multiplies the usual budget for that run.
-pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_factor: u64) -> Option<String> {
-    if !result.story.as_ref().is_some_and(|story| story.may_be_late) {
-        return None;
-    }
-
-    let wait = affordable_wait(result, budget_factor);
-    let is_worth_a_run = wait.0 / LATE_ITEM_WAIT_FACTOR_MIN >= plan.setup.limits.recovery.0;
-    let rerun = if is_worth_a_run { Some(run::run_with_recovery_time(plan, wait)) } else { None };
-    let Some(rerun) = rerun.filter(|rerun| rerun.verdict.class != Class::Harness) else {
-        return Some(
-            "others came late in this run, so it may only be late; a longer `recovery` would show that".to_owned(),
-        );
-    };
-    if !rerun.verdict.class.is_violation() {
-        return Some(format!("it is only late: the run passes with `recovery = \"{wait}\"`"));
-    }
-
-    let subject = |result: &RunResult| result.failure_details().and_then(|about| about.subject.clone());
-    if subject(&rerun) == subject(result) && rerun.verdict.fingerprint == result.verdict.fingerprint {
-        return Some(format!("it is still missing in a run that waits {wait}"));
-    }
-    let detail = secrets::Mask::for_system(&plan.setup).hide(&rerun.verdict.detail);
-    Some(format!("a run that waits {wait} fails in another way: {detail}"))
-}
-
-/// Estimates how much simulated time a rerun can spend waiting for a missing item within its budget of system calls.
-/// The estimate uses the rate of calls in the failing run after its faults ended. The result is rounded down to whole
-/// minutes.
-fn affordable_wait(result: &RunResult, budget_factor: u64) -> Nanos {
-    let (calls, waited_ns) = RunNotes::from_result(result).recovery;
-    let budget = LATE_ITEM_CALLS_MAX * budget_factor;
-    let affordable_ns = u128::from(waited_ns) * u128::from(budget) / u128::from(calls.max(1));
-    let wait_ns = u64::try_from(affordable_ns).unwrap_or(u64::MAX).min(LATE_ITEM_WAIT_MAX.0);
-    let minutes = wait_ns / Nanos::secs(60).0;
-    Nanos::secs(minutes * 60)
+/// Returns the faults that affected files in a failing run, the likeliest cause first.
+fn file_damages(result: &RunResult) -> &[FileDamage] {
+    result.story.as_ref().map_or(&[], |story| &story.file_damages)
 }

@@ -58,18 +58,6 @@ pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
     candidates
 }
 
-/// If the run shows which step did the damage, returns a plan with only its round, and one that ends with that round.
-/// A `check` can pass after the damage, so this need not be the round in which the run failed.
-pub fn damaging_round(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
-    let damaging = result.story.as_ref().and_then(|story| story.damaging_step);
-    let Some(round) = last_active_round(&step_kinds(plan), damaging.as_slice()) else { return Vec::new() };
-    let mut candidates = vec![("the round of the damage alone".to_owned(), keep_steps(plan, round.clone()))];
-    if round.end < plan.steps.len() {
-        candidates.push(("without the rounds after the damage".to_owned(), keep_steps(plan, 0..round.end)));
-    }
-    candidates
-}
-
 /// For a failing plan with many rounds (groups of steps that end with a `check`), returns a plan with only the round in
 /// which it failed. Returns `None` if the plan has fewer than [`CHECK_STEPS_MIN`] rounds, or if no fault took effect.
 pub fn failing_round(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {

@@ -8,7 +8,10 @@ use harness::{Plan, result::RunResult};
 use super::Candidate;
 use crate::{
     spec::{Installed, steps::StepKind},
-    system::faults::InjectedFaults,
+    system::{
+        cuts::{Cut, Extent},
+        faults::InjectedFaults,
+    },
 };
 
 /// The number of top-ranked faults that `shrink` tries as the only fault of a plan.
@@ -17,16 +20,26 @@ const SINGLE_FAULT_CANDIDATES_MAX: usize = 2;
 /// `shrink` tries the most likely fault together with the ones just before it, in groups of up to this many faults.
 const RECENT_FAULTS_MAX: usize = 5;
 
-/// If the run shows which fault did the damage, returns a plan with that fault alone, and one that adds the later fault
-/// that most likely revealed it.
+/// If the run suggests which fault did the damage, returns the plan cut down to that fault, the shortest cut first.
 pub fn damaging_fault(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let faults = InjectedFaults::new(plan, result);
-    let Some(damaging) = faults.damaging.filter(|_| can_keep_only_faults(plan)) else { return Vec::new() };
-    let mut candidates = vec![("with only the damaging fault".to_owned(), faults.plan_with_only(damaging..=damaging))];
-    if let Some(&revealing) = faults.suspects.iter().find(|index| **index > damaging) {
-        let both = faults.plan_with_only([damaging, revealing].into_iter());
-        candidates.push(("with only the damaging and the revealing fault".to_owned(), both));
+    let damage = result.story.iter().flat_map(|story| &story.file_damages).find(|damage| damage.is_suspect);
+    let Some(damaging) = damage.and_then(|damage| faults.index_of(damage.step)) else { return Vec::new() };
+    let revealing = damage.and_then(|damage| faults.index_of(damage.revealing_step?));
+
+    let mut candidates = Vec::new();
+    if can_keep_only_faults(plan) {
+        let admin = (0..damaging).rfind(|index| {
+            faults.steps(*index).any(|timing| plan.steps[timing.position].action.step_kind() == StepKind::Admin)
+        });
+        let with_admin = faults.plan_with_only(admin.into_iter().chain([damaging]).chain(revealing));
+        candidates.push(("with only the damaging fault and the last command".to_owned(), with_admin));
     }
+    for (extent, revealing) in [(Extent::Alone, None), (Extent::Alone, revealing), (Extent::Prefix, revealing)] {
+        let cut = Cut::new(plan, &faults, damaging, extent, revealing);
+        candidates.push(("cut down to the damaging fault".to_owned(), cut.plan));
+    }
+    candidates.sort_by_key(|(_, candidate)| candidate.steps.len());
     shorter_than(plan, candidates)
 }
 

@@ -217,7 +217,7 @@ pub const STORY: [&str; 5] = [
     "db writes it to `log`",
     "last seen intact",
 ];
-pub const TRIGGERING_FAULT: &str = "the fault that triggers the failure";
+pub const TRIGGERING_FAULT: &str = "cause (confirmed by experiment)";
 pub const LOST_WRITES_HINT: &str = "unsynced writes are the cause";
 pub const ONLY_LATE: &str = "it is only late";
 pub const STILL_MISSING: &str = "it is still missing";

@@ -40,10 +40,14 @@ pub fn run_without_faults(
     } else {
         run_once(pool, &control_plan, without_checks)?
     };
-    let Some(control) = control else { return Ok(None) };
+    Ok(control.map(|control| from_control(plan, verdict, &control)))
+}
 
-    let advice = if control.class.is_violation() { backend.advice_without_faults(plan, &control) } else { None };
-    Ok(Some(Blame::new(verdict, &control, advice)))
+/// Compares a failure's `verdict` with `control`, that of a run without faults, and adds the system's advice.
+pub(super) fn from_control(plan: &AnyPlan, verdict: &Verdict, control: &Verdict) -> Blame {
+    let backend = plan.system.backend;
+    let advice = if control.class.is_violation() { backend.advice_without_faults(plan, control) } else { None };
+    Blame::new(verdict, control, advice)
 }
 
 /// Runs a plan in a worker and returns its verdict, without checking that a failure reproduces. Returns `None` if the

@@ -42,7 +42,7 @@ use self::{
     repetition::{have_same_verdict, reconcile, reconcile_with_hashed},
 };
 use crate::{
-    any::{AnyPlan, AnySystem},
+    any::{AnyPlan, AnySystem, CutPlan},
     cli::{
         activity,
         campaign::{coverage, interrupt},
@@ -145,6 +145,8 @@ pub struct FinishedJob {
     /// The result of running the same plan without its faults, which shows whether they caused the failure. The pool
     /// leaves this empty, and commands fill it in.
     pub(crate) blame: Option<Blame>,
+    /// The plan cut down to the suspected steps, if that fails too. Commands fill this in.
+    pub(crate) cut: Option<Box<CutPlan>>,
     /// The client operations that are involved in the violation, as lines for the text report.
     pub(crate) involved_operations: Vec<String>,
     /// Whether the worker died of a SIGKILL that the pool did not send, for example from the OOM killer.
@@ -169,6 +171,7 @@ impl FinishedJob {
             is_unconfirmed: false,
             is_second_run_skipped: false,
             blame: None,
+            cut: None,
             involved_operations,
             is_killed: false,
         }

@@ -23,11 +23,18 @@ use crate::{
 /// such a file behind.
 pub const PARTIAL_EXTENSION: &str = "partial";
 
+/// The name of a failure's cut plan in a corpus, and its extension elsewhere.
+pub const CUT_PLAN_FILE: &str = "cut.toml";
+
 /// The paths of the files that were saved for a failure.
 #[derive(Clone, Debug)]
 pub struct FailureFiles {
     /// The plan, with its outcome in `[recorded]`.
     pub plan: PathBuf,
+    /// The plan cut down to the suspected steps, if that fails too.
+    pub cut: Option<PathBuf>,
+    /// The plan that the user should replay and shrink: the cut plan if its cause is confirmed, or else the original.
+    pub shortest: PathBuf,
     /// The text report.
     pub report: PathBuf,
     /// The HTML report, unless the run collected no data for it.
@@ -61,7 +68,9 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
         let whole_millis = elapsed_ns / Nanos::millis(1).0;
         Nanos::millis(whole_millis)
     });
-    let files = FailureFiles { plan: file("toml"), report: file("txt"), page, state, hangs_at };
+    let cut = save_cut_plan(file(CUT_PLAN_FILE), done, build)?;
+    let shortest = cut.clone().filter(|_| result.guilty_step().is_some()).unwrap_or_else(|| file("toml"));
+    let files = FailureFiles { plan: file("toml"), cut, shortest, report: file("txt"), page, state, hangs_at };
 
     write_atomically(&files.plan, &plan.to_saved_text(result, build))?;
     write_atomically(&files.report, &any_failure::full_report_with_control(plan, done))?;
@@ -73,6 +82,18 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
         write_atomically(path, state)?;
     }
     Ok(files)
+}
+
+/// Writes a failure's cut plan to `path`, and returns that path. If it has none, removes that of an earlier failure.
+pub fn save_cut_plan(path: PathBuf, done: &FinishedJob, build: &str) -> anyhow::Result<Option<PathBuf>> {
+    if let Some(cut) = &done.cut {
+        write_atomically(&path, &cut.plan.to_saved_text(&cut.result, build))?;
+        return Ok(Some(path));
+    }
+    if path.is_file() {
+        std::fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))?;
+    }
+    Ok(None)
 }
 
 /// Creates or replaces a file atomically and durably. If writing fails, for example because the disk is full, the old

@@ -18,13 +18,14 @@ use crate::{
         campaign::{
             known,
             pool::FinishedJob,
-            save::{self, PARTIAL_EXTENSION},
+            save::{self, CUT_PLAN_FILE, PARTIAL_EXTENSION},
         },
         output::any_failure::full_report_with_control,
         report as page,
     },
     plan::{decode_utf8, error::Problem},
-    report::{blame::Blame, page::Others},
+    report::{blame::Blame, cause, page::Others},
+    result::cause::Cause,
     verdict::Class,
 };
 
@@ -109,6 +110,9 @@ pub struct FailureRecord {
     /// the same fingerprint. `None` if they have not been determined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Vec<String>>,
+    /// The fault and the file or function that experiments confirmed. Reports group failures by it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) confirmed_cause: Option<Cause>,
     /// The most recent replay of the saved plans by a later campaign.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
@@ -273,6 +277,11 @@ impl CorpusFailure {
         let only_original_fails =
             self.record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::OnlyOriginalFails);
         let (path, plan) = if only_original_fails { self.plans().last()? } else { self.plans().next()? };
+        // Later campaigns do not replay the cut plan, so it is offered only until the first of them.
+        let cut = self.dir.join(CUT_PLAN_FILE);
+        let is_cut_best =
+            self.shrunk.is_none() && self.record.replay.is_none() && self.record.confirmed_cause.is_some();
+        let path = if is_cut_best && cut.is_file() { cut } else { path };
         Some(format!("{} replay {}", plan.system.command, called::word(&path)))
     }
 
@@ -321,6 +330,7 @@ impl FailureRecord {
             ingredients,
             confirmed_causes: done.result.confirmed_causes.clone(),
             hints: if is_known { Vec::new() } else { done.result.hints.clone() },
+            confirmed_cause: done.result.confirmed_cause().cloned(),
             replay: None,
         }
     }
@@ -350,6 +360,7 @@ impl FailureRecord {
             confirmed_causes: Vec::new(),
             hints: Vec::new(),
             cause: None,
+            confirmed_cause: None,
             replay: None,
         })
     }
@@ -370,10 +381,20 @@ impl FailureRecord {
         for CorpusFailure { record: other, .. } in same_fingerprint {
             let has_same_cause =
                 if other.ingredients.is_none() { cause.is_empty() } else { other.cause.as_ref() == Some(cause) };
-            if has_same_cause {
+            if has_same_cause && !self.has_other_cause_than(other) {
                 self.first_campaign = self.first_campaign.min(other.first_campaign);
             }
         }
+    }
+
+    /// Whether experiments confirmed different causes for the two failures.
+    fn has_other_cause_than(&self, other: &Self) -> bool {
+        matches!((&self.confirmed_cause, &other.confirmed_cause), (Some(ours), Some(theirs)) if ours != theirs)
+    }
+
+    /// Returns the fingerprint that this failure had before kernel 4 appended the quoted message, if it has one.
+    pub fn earlier_fingerprint(&self) -> Option<&str> {
+        Some(self.fingerprint.rsplit_once(": message \"")?.0)
     }
 
     /// Whether one of the user's `known` entries accepts this failure.
@@ -387,7 +408,9 @@ impl FailureRecord {
     /// determined those yet.
     pub fn explains(&self, other: &Self) -> bool {
         let (Some(cause), Some(ingredients)) = (&self.cause, &other.ingredients) else { return false };
-        self.fingerprint == other.fingerprint && cause.iter().all(|needed| ingredients.contains(needed))
+        self.fingerprint == other.fingerprint
+            && !self.has_other_cause_than(other)
+            && cause.iter().all(|needed| ingredients.contains(needed))
     }
 
     /// Whether a run that failed with the same fingerprint could have hit this bug, because its `ingredients` (step
@@ -408,11 +431,17 @@ impl FailureRecord {
         known::format_entry(&self.fingerprint, self.cause.as_deref().unwrap_or_default())
     }
 
+    /// Returns the label, followed by the cause that experiments confirmed.
+    pub fn title(&self) -> String {
+        cause::add_to_label(&self.label(), self.confirmed_cause.as_ref())
+    }
+
     /// Writes the original plan, the reports and this record to the existing directory `dir`. The HTML report refers to
     /// the plan in `final_dir`, which differs from `dir` if that is temporary and will be renamed.
     pub fn write_files(&self, dir: &Path, final_dir: &Path, plan: &AnyPlan, done: &FinishedJob) -> anyhow::Result<()> {
         let FinishedJob { result, history, blame, .. } = done;
         save::write_atomically(&dir.join(ORIGINAL_PLAN_FILE), &plan.to_saved_text(result, &self.build))?;
+        save::save_cut_plan(dir.join(CUT_PLAN_FILE), done, &self.build)?;
         save::write_atomically(&dir.join(TEXT_REPORT_FILE), &full_report_with_control(plan, done))?;
         if let Some(history) = history {
             let plan_path = final_dir.join(ORIGINAL_PLAN_FILE);

@@ -273,11 +273,13 @@ fn copy_plans(failure: &CorpusFailure, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Copies a failure's original plan, and its text report if there is one, to the directory `to`.
+/// Copies a failure's original plan, and its text report and cut plan if it has them, to the directory `to`.
 fn copy_original(failure: &CorpusFailure, to: &Path) -> anyhow::Result<()> {
     copy_file(failure, ORIGINAL_PLAN_FILE, to)?;
-    if failure.dir.join(TEXT_REPORT_FILE).exists() {
-        copy_file(failure, TEXT_REPORT_FILE, to)?;
+    for name in [TEXT_REPORT_FILE, save::CUT_PLAN_FILE] {
+        if failure.dir.join(name).exists() {
+            copy_file(failure, name, to)?;
+        }
     }
     Ok(())
 }

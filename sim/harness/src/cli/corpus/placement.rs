@@ -76,8 +76,7 @@ impl Corpus {
         let mut reader = Reader::repairing();
         let (dir, novelty) = match self.choose_placement(&record, &header.identity.known, &mut reader)? {
             Placement::New(dir) => {
-                let same_fingerprint = self.failures_with_fingerprint(&record.fingerprint, &mut Reader::read_only())?;
-                record.inherit_first_campaign(&same_fingerprint);
+                record.inherit_first_campaign(&self.predecessors(&record)?);
                 self.create_failure_dir(&dir, |staging_dir| record.write_files(staging_dir, &dir, plan, done))?;
                 (dir, Novelty::New)
             }
@@ -120,6 +119,15 @@ impl Corpus {
         }
         created?;
         save::sync_parent_dir(dir)
+    }
+
+    /// Reads the saved failures that have the fingerprint of `record`, in its current or its earlier form.
+    pub fn predecessors(&self, record: &FailureRecord) -> anyhow::Result<Vec<CorpusFailure>> {
+        let mut failures = self.failures_with_fingerprint(&record.fingerprint, &mut Reader::read_only())?;
+        if let Some(earlier) = record.earlier_fingerprint() {
+            failures.extend(self.failures_with_fingerprint(earlier, &mut Reader::read_only())?);
+        }
+        Ok(failures)
     }
 
     /// Reads the saved failures that have this fingerprint, without reading the rest of the corpus.

@@ -70,6 +70,17 @@ pub struct ClassifiedFailure {
 }
 
 impl ClassifiedFailure {
+    /// Whether two failures have the same status and the same confirmed cause. If either lacks one, they must have the
+    /// same fingerprint, and need the same steps and choices.
+    pub fn is_same_bug(&self, other: &Self) -> bool {
+        let (ours, theirs) = (&self.failure.record, &other.failure.record);
+        let has_same_cause = match (&ours.confirmed_cause, &theirs.confirmed_cause) {
+            (Some(ours), Some(theirs)) => ours == theirs,
+            _ => ours.label() == theirs.label() && ours.is_cause_pending() == theirs.is_cause_pending(),
+        };
+        self.status == other.status && has_same_cause
+    }
+
     /// Returns the failure's entry in the `failures` array that `fuzz --json` and `corpus list --json` print.
     pub fn as_json(&self) -> serde_json::Value {
         json!({
@@ -112,17 +123,23 @@ impl Overview {
         Ok(Self { system, summary, failures })
     }
 
-    /// Groups the failures that share a status, fingerprint and cause, and so look like one bug. Returns the failure
-    /// with the smallest plan from each group, together with the size of the group.
+    /// Groups the failures that look like one bug. Returns the failure with the smallest plan from each group, together
+    /// with the size of the group.
     pub fn distinct_bugs(&self) -> Vec<(&ClassifiedFailure, u64)> {
-        let key = |ClassifiedFailure { failure, status, .. }: &ClassifiedFailure| {
-            (*status, failure.record.label(), failure.record.is_cause_pending())
-        };
         let plan_steps = |classified: &&ClassifiedFailure| {
             classified.failure.smallest_plan().map_or(usize::MAX, |plan| plan.body.steps.len())
         };
-        let groups = self.failures.chunk_by(|one, other| key(one) == key(other));
-        groups.filter_map(|group| Some((group.iter().min_by_key(plan_steps)?, group.len() as u64))).collect()
+        let mut groups: Vec<Vec<&ClassifiedFailure>> = Vec::new();
+        for failure in &self.failures {
+            match groups.iter_mut().find(|group| group.iter().all(|member| member.is_same_bug(failure))) {
+                Some(group) => group.push(failure),
+                None => groups.push(vec![failure]),
+            }
+        }
+        groups
+            .iter()
+            .filter_map(|group| Some((group.iter().copied().min_by_key(plan_steps)?, group.len() as u64)))
+            .collect()
     }
 
     /// Returns the number of saved violations that are new or ongoing, and so make the campaign fail.
@@ -235,7 +252,10 @@ fn still_exists(failure: &CorpusFailure, current: &CampaignSummary) -> bool {
 /// the failure counts as new only after shrinking shows that it needs different steps or choices.
 fn is_new(failure: &CorpusFailure, current: &CampaignSummary, earlier: &[CampaignSummary]) -> bool {
     let record = &failure.record;
-    let has_new_fingerprint = earlier.iter().all(|summary| seeds_with_fingerprint(failure, summary) == 0);
+    let has_new_fingerprint = earlier.iter().all(|summary| {
+        let had_earlier_form = record.earlier_fingerprint().is_some_and(|form| summary.failures.contains_key(form));
+        seeds_with_fingerprint(failure, summary) == 0 && !had_earlier_form
+    });
     match record.first_campaign {
         UNKNOWN_CAMPAIGN => has_new_fingerprint && seeds_with_fingerprint(failure, current) > 0,
         first => first == current.campaign.number && (has_new_fingerprint || record.cause.is_some()),
@@ -320,6 +340,7 @@ mod tests {
             confirmed_causes: Vec::new(),
             hints: Vec::new(),
             cause: None,
+            confirmed_cause: None,
             replay: Some(Replay { identity_digest: identity().digest(), result: ReplayResult::Gone }),
         };
         CorpusFailure {
@@ -351,6 +372,15 @@ mod tests {
         assert_eq!(status(failure(1), &summary(1, 100, 2), &[]), Status::New);
         assert_eq!(status(failure(1), &summary(2, 100, 2), &[summary(1, 100, 2)]), Status::Ongoing);
         assert_eq!(status(replayed(ReplayResult::Fails), &summary(2, 100, 0), &[summary(1, 100, 2)]), Status::Ongoing);
+    }
+
+    #[test]
+    fn a_quoted_message_does_not_make_an_old_failure_new() {
+        for (fingerprint, expected) in [("f: message \"torn record\"", Status::Ongoing), ("f: other", Status::New)] {
+            let mut found = failure(2);
+            found.record.fingerprint = fingerprint.to_owned();
+            assert_eq!(status(found, &summary(2, 100, 0), &[summary(1, 100, 2)]), expected);
+        }
     }
 
     #[test]

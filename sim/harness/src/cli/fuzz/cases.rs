@@ -60,7 +60,7 @@ fn campaign_error(name: &str, text: &str) -> Case {
 fn for_failure(classified: &ClassifiedFailure) -> Case {
     let ClassifiedFailure { failure, status, count, .. } = classified;
     let record = &failure.record;
-    let label = inline(&record.label());
+    let label = inline(&record.title());
     let case = Case { fingerprint: label.clone(), ..Case::new(&record.scenario, label, record.class) };
     match status {
         Status::New | Status::Ongoing | Status::Known => {

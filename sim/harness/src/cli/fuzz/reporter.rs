@@ -164,8 +164,9 @@ impl Reporter {
             let caveat =
                 if done.is_unconfirmed { "\n  not reproduced: the second run was killed or interrupted" } else { "" };
             let without_faults = blame::lines(done.blame.as_ref());
+            let cause = any_failure::confirmed_cause_lines(&done.result);
             let dir = saved.dir.display();
-            self.print(&format!("{known}{headline} (seed {seed}){caveat}\n{without_faults}  saved in {dir}\n"));
+            self.print(&format!("{known}{headline} (seed {seed}){caveat}\n{cause}{without_faults}  saved in {dir}\n"));
         }
         self.bar.borrow().set_message(format!("{} failed", self.failed_runs.get()));
     }
@@ -259,6 +260,7 @@ fn run_event(run: &RunRecord, plan: &AnyPlan, done: &FinishedJob, saved: Option<
         "known": run.is_known,
         "unconfirmed": done.is_unconfirmed,
         "without_faults": done.blame,
+        "explanation": output::json::explanation(result),
         "plan": saved.map(|_| plan.to_string()),
         "kept": saved.map(|saved| &saved.dir),
         "novelty": saved.map(|saved| match saved.novelty {
@@ -379,7 +381,7 @@ impl FinalReport<'_> {
             let failure = &bug.failure;
             let frequency = format!("{}, {}", bug.status.as_str(), describe_frequency(overview, bug, *plan_count));
             let next = failure.reproduce_command().unwrap_or_else(|| failure.missing_plan_note());
-            text += &brief::failure_line(failure.record.class, &failure.record.label(), &frequency, &next);
+            text += &brief::failure_line(failure.record.class, &failure.record.title(), &frequency, &next);
             text += &hint_lines(&failure.record.hints);
         }
         text + &self.early_end_line()
@@ -421,7 +423,7 @@ fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u
     let mut text = format!(
         "{} {} ({frequency})\n{}  {}\n",
         bug.status.as_str(),
-        headline(record.class, &record.check, &record.label(), &record.detail),
+        headline(record.class, &record.check, &record.title(), &record.detail),
         blame::lines(record.without_faults.as_ref()),
         bug.failure.reproduce_line()
     );
@@ -447,7 +449,7 @@ fn describe_frequency(overview: &Overview, bug: &ClassifiedFailure, plan_count: 
     let seeds = counted(bug.count, "seed");
     let with_same_fingerprint =
         overview.failures.iter().filter(|other| other.failure.record.fingerprint == record.fingerprint).count();
-    if with_same_fingerprint == 1 {
+    if with_same_fingerprint == 1 && plan_count == 1 {
         seeds
     } else {
         format!("{}; the fingerprint has {seeds}", counted(plan_count, "plan"))

@@ -11,9 +11,9 @@ use std::{
 
 use super::{Campaign, cause};
 use crate::{
-    any::AnyPlan,
+    any::{AnyPlan, Search},
     cli::{
-        campaign::{interrupt, save},
+        campaign::{interrupt, pool::Pool, save},
         corpus::{
             failure::{CorpusFailure, FailureRecord, ReplayResult, SHRUNK_PLAN_FILE, Shrunk, UNKNOWN_CAMPAIGN},
             reader::Reader,
@@ -68,6 +68,7 @@ fn store_result(
     let deadline = Instant::now() + budget / 2;
     let is_shrunk = result.is_ok();
     let mut cause = None;
+    let confirmed_cause = result.as_ref().ok().and_then(|shrunk| shrunk.result.confirmed_cause().cloned());
     let statistics = match result {
         Ok(shrunk) => {
             cause = cause::find(campaign.pool, &shrunk, campaign.source.setup(), &header.identity.known, deadline)?;
@@ -100,13 +101,14 @@ fn store_result(
     let record = &mut failure.record;
     record.shrunk = Some(statistics);
     if is_shrunk {
+        record.confirmed_cause = record.confirmed_cause.take().or(confirmed_cause);
         record.cause = if record.ingredients.is_some() { cause } else { None };
         // The new shrunk plan does fail, so a replay that found otherwise is out of date.
         if record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::OnlyOriginalFails) {
             record.replay = None;
         }
     }
-    record.inherit_first_campaign(&corpus.failures_with_fingerprint(&record.fingerprint, &mut Reader::read_only())?);
+    record.inherit_first_campaign(&corpus.predecessors(record)?);
     failure.save_record()
 }
 
@@ -161,7 +163,8 @@ fn shrink_failure(
     budget: Duration,
 ) -> anyhow::Result<Result<shrink::ShrunkPlan, String>> {
     let shrinker = Shrinker { pool: campaign.pool, deadline: Instant::now() + budget };
-    let Some((plan, first_result)) = find_starting_plan(&shrinker, failure)? else {
+    let cut = input::any_plan_file(campaign.corpus.systems, &failure.dir.join(save::CUT_PLAN_FILE)).ok();
+    let Some((plan, first_result)) = find_starting_plan(&shrinker, failure, cut.as_ref())? else {
         return Ok(Err("not shrunk, because the plan no longer fails in this way".to_owned()));
     };
 
@@ -173,8 +176,10 @@ fn shrink_failure(
         written
     });
     match searched {
-        Ok(shrunk) => {
+        Ok(mut shrunk) => {
             if !interrupt::happened() {
+                shrunk
+                    .diagnose(&Pool { deadline: Some(Instant::now() + budget), ..shrinker.pool }, Search::Thorough)?;
                 write_shrunk_plan(campaign, &path, &shrunk)?;
                 shrunk.write_page(&shrinker.pool, &path, budget)?;
             }
@@ -200,11 +205,15 @@ fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &shrink::ShrunkPl
     save::write_atomically(path, &shrunk.file_text())
 }
 
-/// Reruns a failure's shrunk plan and then its original, and returns the first that still fails with the same class and
+/// Reruns a failure's shrunk, `cut` and original plans, and returns the first that still fails with the same class and
 /// fingerprint, together with its result. Shrinking starts from that plan.
-fn find_starting_plan(shrinker: &Shrinker, failure: &CorpusFailure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
+fn find_starting_plan(
+    shrinker: &Shrinker,
+    failure: &CorpusFailure,
+    cut: Option<&AnyPlan>,
+) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
     let record = &failure.record;
-    for (_, plan) in failure.plans() {
+    for plan in failure.shrunk.iter().chain(cut).chain(&failure.original) {
         let (result, _) = shrinker.run_confirmed(plan)?;
         if result.verdict.class == record.class && result.verdict.fingerprint == record.fingerprint {
             return Ok(Some((plan.clone(), result)));

@@ -35,6 +35,9 @@ const WRAP_WIDTH: usize = 98;
 /// The number of timeline entries or last events that the short report of a failure shows.
 const SHORT_REPORT_EVENTS: usize = 10;
 
+/// The number of timeline entries that the short report shows if it can name the cause.
+const EVENTS_AFTER_CAUSE: usize = 3;
+
 /// Returns the full report of a failed run: a title that identifies the run, followed by [`full_report_body`].
 pub fn full_report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
     let title = violation_title(plan, result).unwrap_or_else(|| format!("{}: {}", result.verdict.class, plan.title()));
@@ -103,11 +106,13 @@ pub fn message(system: &AnySystem, result: &RunResult) -> String {
 /// the test's output, the fingerprint, and the position in the trace.
 pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
     let verdict = &result.verdict;
-    let mut text = message(system, result) + &indented(&cause::lines(result));
+    let mut text = message(system, result) + &indented(&cause::headline(result));
 
-    if let Some(story) = &result.story
-        && !story.lines.is_empty()
-    {
+    let item_story = result.story.as_ref().filter(|story| !story.lines.is_empty());
+    if result.confirmed_cause().is_some() || (result.guilty_step().is_some() && item_story.is_none()) {
+        let lines = timeline::shortened(&timeline::without_last_fault_mark(&result.timeline), EVENTS_AFTER_CAUSE);
+        append_section(&mut text, "timeline since the first step", &lines);
+    } else if let Some(story) = item_story {
         append_section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines);
     } else if result.timeline.is_empty() {
         // A run without a timeline failed outside of the plan's steps, so show its last events instead.
@@ -248,6 +253,11 @@ fn script_section(plan: &AnyPlan, result: &RunResult) -> String {
 /// when they check only the verdict, which no explanation can change.
 const SKIP_EXPLANATIONS_VARIABLE: &str = "REENACT_SKIP_EXPLANATIONS";
 
+/// Whether the extra runs that search for a failure's cause are switched off.
+pub(crate) fn skips_experiments() -> bool {
+    std::env::var_os(SKIP_EXPLANATIONS_VARIABLE).is_some()
+}
+
 /// Returns the report lines that explain a violation, such as the lost writes that cause it, followed by a shell script
 /// that repeats the plan's operations on a real server. The system searches for an explanation only if that is cheap.
 /// Even so, it can take many runs, so only reports that a person reads include it.
@@ -257,7 +267,7 @@ pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
 
 /// Performs the extra runs that explain a violation if they are cheap, and returns their results as unescaped lines.
 pub(crate) fn cheap_experiments(plan: &AnyPlan, result: &RunResult) -> Vec<String> {
-    if std::env::var_os(SKIP_EXPLANATIONS_VARIABLE).is_some() {
+    if skips_experiments() {
         return Vec::new();
     }
     experiments(plan, result, Depth::IfCheap)
@@ -271,7 +281,7 @@ pub fn explanation_with_depth(plan: &AnyPlan, result: &RunResult, depth: Depth) 
 }
 
 /// Performs the extra runs that explain a violation, and returns their results as unescaped lines.
-fn experiments(plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
+pub(crate) fn experiments(plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
     if !result.verdict.class.is_violation() || interrupt::happened() {
         return Vec::new();
     }
@@ -288,6 +298,11 @@ pub(crate) fn format_explanation(plan: &AnyPlan, result: &RunResult, lines: &[St
     indented(lines) + &script_section(plan, result)
 }
 
+/// Returns the report section that names a failure's guilty step, or nothing if no experiment confirmed one.
+pub(crate) fn confirmed_cause_lines(result: &RunResult) -> String {
+    if result.guilty_step().is_some() { indented(&cause::headline(result)) } else { String::new() }
+}
+
 /// Escapes and indents the lines of a report.
 fn indented(lines: &[String]) -> String {
     lines.iter().map(|line| format!("  {}\n", inline(line))).collect()
@@ -298,6 +313,9 @@ fn indented(lines: &[String]) -> String {
 pub fn explanation_if_faults_matter(plan: &AnyPlan, done: &FinishedJob) -> String {
     if done.blame.as_ref().is_some_and(Blame::reproduces_without_faults) {
         script_section(plan, &done.result)
+    } else if let Some(story) = &done.result.story {
+        // The diagnosis has already done the experiments.
+        format_explanation(plan, &done.result, &story.experiments)
     } else {
         explanation(plan, &done.result)
     }
@@ -324,8 +342,11 @@ pub(crate) fn follow_up_lines(system: &AnySystem, class: Class, files: &FailureF
         format!("{title:<10} {} {name} {}\n", system.command, inline(&called::word(file)))
     };
     let mut text = command("Reproduce:", "replay", &files.plan);
+    if let Some(cut) = files.cut.as_ref().filter(|cut| **cut != files.shortest) {
+        text += &command("Cut plan:", "replay", cut);
+    }
     if class.is_violation() && is_complete {
-        text += &command("Shrink:", "shrink", &files.plan);
+        text += &command("Shrink:", "shrink", &files.shortest);
     }
     if system.backend.can_enter() && class.is_violation() {
         text += &command("Look:", "enter", &files.plan);

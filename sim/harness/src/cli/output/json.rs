@@ -43,15 +43,25 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
     if !result.hints.is_empty() {
         object["hints"] = json!(result.hints);
     }
-    if let Some(story) = &result.story {
-        object["explanation"] = json!({
-            "damage": story.damage,
-            "damaging_step": story.damaging_step.map(|position| position + 1),
-            "settings": story.settings,
-            "experiments": story.experiments,
-        });
+    if let Some(explanation) = explanation(result) {
+        object["explanation"] = explanation;
     }
     object
+}
+
+/// Returns the `explanation` object of a failure that has a story: the guess, and the results of the experiments.
+pub(crate) fn explanation(result: &RunResult) -> Option<Value> {
+    let story = result.story.as_ref()?;
+    let guilty = story.guilty.as_ref();
+    Some(json!({
+        "damage": guilty.map_or(&story.damage, |guilty| &guilty.lines),
+        "damaging_step": guilty.map(|guilty| guilty.step).or(story.damaging_step).map(|position| position + 1),
+        "revealing_step": guilty.and_then(|guilty| guilty.revealing_step).map(|position| position + 1),
+        "confirmed": guilty.is_some(),
+        "confirmed_cause": result.confirmed_cause(),
+        "settings": story.settings,
+        "experiments": story.experiments,
+    }))
 }
 
 /// Returns the `evidence` object of `--json` for one or more runs. It counts what they checked and left unchecked, the

@@ -1,36 +1,118 @@
-//! Runs the experiments that explain a failure once, and adds their results to every form of its report.
+//! Chooses the failures that get experiments, and groups all failures by the causes that those confirm.
+//!
+//! Experiments on every failing seed would cost more than the search. So the first run with each [`Symptom`] stands
+//! for the others.
 
-use super::{Jobs, RunKind, summary::FailedRun};
-use crate::{
-    cli::{
-        campaign::{self, save},
-        output::any_failure,
-    },
-    report::blame::Blame,
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
 };
 
-impl FailedRun {
-    /// Returns the results of the extra runs that search for the failure's cause. The first call performs these runs,
-    /// unless the failure also occurs without faults.
-    pub fn run_experiments(&self) -> &[String] {
-        self.experiments.get_or_init(|| {
-            if self.done.blame.as_ref().is_some_and(Blame::reproduces_without_faults) {
-                return Vec::new();
-            }
-            any_failure::cheap_experiments(&self.plan, &self.done.result)
-        })
-    }
+use super::{
+    Args,
+    summary::{FailedRun, Results},
+};
+use crate::{
+    any::Search,
+    cli::{
+        campaign::{self, diagnosis, pool::Pool, round, save},
+        output::any_failure,
+    },
+    report::RunHistory,
+    result::{RunResult, cause::Cause},
+};
 
-    /// Adds the results of finished experiments to the run's story, and saves its reports again.
-    pub fn save_experiments(&mut self, jobs: &Jobs<'_>) {
-        if matches!(jobs.kind, RunKind::System)
-            && let Some(lines) = self.experiments.get().filter(|lines| !lines.is_empty())
-            && let Some(story) = &mut self.done.result.story
-        {
-            story.experiments.clone_from(lines);
-            if self.files.is_ok() {
-                self.files = save::save_failure(&jobs.args.out, &self.plan, &self.done, &campaign::build_id());
-            }
+/// The number of distinct failures that get all experiments, and a full report in the terminal. Later ones get a short
+/// entry, but all are saved.
+pub(super) const FAILURES_IN_FULL: usize = 3;
+
+/// The number of different guesses that are tested for one fingerprint.
+const GUESSES_PER_FINGERPRINT_MAX: usize = 4;
+
+/// What a failing run shows without any experiment.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Symptom {
+    pub fingerprint: String,
+    guess: Option<Cause>,
+}
+
+/// The lowest-numbered job so far that failed with a given [`Symptom`].
+pub(super) struct FirstFailure {
+    pub number: u64,
+    /// The data for its HTML report. It is dropped for the other failures with this symptom.
+    pub history: Option<Box<RunHistory>>,
+}
+
+/// The property that the failures in one entry of the report share.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum GroupKey {
+    Cause(Cause),
+    Fingerprint(String),
+}
+
+impl Symptom {
+    pub fn of(result: &RunResult) -> Self {
+        let guess = result.likeliest_damage().filter(|_| !any_failure::skips_experiments());
+        Self { fingerprint: result.verdict.fingerprint.clone(), guess: guess.and_then(|damage| damage.cause.clone()) }
+    }
+}
+
+impl GroupKey {
+    fn of(result: &RunResult) -> Self {
+        match result.confirmed_cause() {
+            Some(cause) => Self::Cause(cause.clone()),
+            None => Self::Fingerprint(result.verdict.fingerprint.clone()),
         }
     }
+}
+
+/// Runs the experiments for the first failure of each symptom, and saves its reports again.
+pub(super) fn examine(
+    pool: &Pool,
+    args: &Args,
+    mut firsts: Vec<FirstFailure>,
+    results: &mut Results,
+) -> std::io::Result<()> {
+    let build = LazyCell::new(campaign::build_id);
+    let mut guesses = BTreeMap::<String, usize>::new();
+    let mut groups = BTreeSet::new();
+    firsts.sort_by_key(|first| first.number);
+    for FirstFailure { number, history } in firsts {
+        let FailedRun { plan, done, files, .. } = results.failures.get_mut(&number).expect("it is one of the failures");
+        let tested = guesses.entry(done.result.verdict.fingerprint.clone()).or_default();
+        *tested += 1;
+        if *tested > GUESSES_PER_FINGERPRINT_MAX || !done.result.verdict.class.is_violation() {
+            continue;
+        }
+        done.history = history;
+
+        // Without a damaged file, the best guess is the whole round in which the run failed.
+        if (done.result.likeliest_damage().is_none() || any_failure::skips_experiments())
+            && let Some(single_round) = round::run_failing_round(pool, plan, done, &args.without_check)?
+        {
+            (*plan, *done) = single_round;
+        }
+        let search = if *tested == 1 && groups.len() < FAILURES_IN_FULL { Search::Thorough } else { Search::Guess };
+        diagnosis::diagnose(pool, plan, done, &args.without_check, search)?;
+        groups.insert(GroupKey::of(&done.result));
+        if done.blame.is_some() || done.result.story.is_some() {
+            *files = save::save_failure(&args.out, plan, done, &build);
+        }
+    }
+    Ok(())
+}
+
+/// Groups failures by their confirmed cause, or else by fingerprint. Violations come first, and no group is empty.
+pub(super) fn group(mut failures: Vec<&FailedRun>) -> Vec<Vec<&FailedRun>> {
+    failures.sort_by_key(|failure| !failure.done.result.verdict.class.is_violation());
+    let mut keys = BTreeMap::new();
+    let mut groups: Vec<(GroupKey, Vec<&FailedRun>)> = Vec::new();
+    for failure in failures {
+        let key = keys.entry(&failure.symptom).or_insert_with(|| GroupKey::of(&failure.done.result));
+        match groups.iter_mut().find(|(other, _)| other == key) {
+            Some((_, members)) => members.push(failure),
+            None => groups.push((key.clone(), vec![failure])),
+        }
+    }
+    groups.into_iter().map(|(_, members)| members).collect()
 }

@@ -1,11 +1,12 @@
 //! Prints the summary of `run` or `test` as text or JSON, and reports it to CI servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
 use super::{
     Jobs, RunKind,
+    experiments::{self, FAILURES_IN_FULL},
     summary::{FailedRun, Summary},
 };
 use crate::{
@@ -18,15 +19,11 @@ use crate::{
         test::TestConclusion,
     },
     evidence::{Evidence, Row, released},
-    report::blame,
+    report::{blame, cause},
     result::RunResult,
     run::Outcome,
     verdict::Class,
 };
-
-/// The number of distinct failures that the terminal shows with a report and an explanation. Later ones get a short
-/// entry, but all are saved.
-const FAILURES_IN_FULL: usize = 3;
 
 /// The advice printed when no process reported any event and no checker had anything to check, so that the runs tested
 /// nothing.
@@ -37,21 +34,12 @@ remedy: report facts with `Env::emit`, and write a checker for them
 
 /// Prints the summary as text or JSON, reports it to CI servers, and returns the exit status. Returns an error if a
 /// failure could not be saved.
-pub(in crate::cli) fn report(jobs: &Jobs<'_>, mut summary: Summary) -> anyhow::Result<u8> {
+pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Result<u8> {
     let table = totals_text(jobs, &summary);
-    if !jobs.args.json {
-        print_text(jobs, &summary, &table);
-    } else if matches!(jobs.kind, RunKind::System) && jobs.tested.system.needs_system_file {
-        let failures = summary.results.failures.values().filter(|failure| !failure.is_known()).collect();
-        for (failure, _) in group_by_fingerprint(failures).into_iter().take(FAILURES_IN_FULL) {
-            failure.run_experiments();
-        }
-    }
-    for failure in summary.results.failures.values_mut() {
-        failure.save_experiments(jobs);
-    }
     if jobs.args.json {
         output::print(&format!("{}\n", as_json(jobs, &summary)));
+    } else {
+        print_text(jobs, &summary, &table);
     }
     known::warn_about_loose_matches(&summary.known_entries, known_failure_counts(jobs, &summary).keys());
 
@@ -98,12 +86,12 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
     if !tests_system {
         output::print(&totals_text);
     }
-    let groups = group_by_fingerprint(results.failures.values().filter(|failure| !failure.is_known()).collect());
-    for (position, (failure, count)) in groups.iter().enumerate() {
-        print_failure(jobs, failure, *count, position < FAILURES_IN_FULL);
+    let groups = experiments::group(results.failures.values().filter(|failure| !failure.is_known()).collect());
+    for (position, group) in groups.iter().enumerate() {
+        print_failure(jobs, group, position < FAILURES_IN_FULL);
     }
     if tests_system {
-        let lines: String = groups.iter().map(|(failure, count)| closing_line(failure, *count)).collect();
+        let lines: String = groups.iter().map(|group| closing_line(group[0], group.len())).collect();
         output::print(&format!("\n{}{lines}", terminal::fit(&totals_text)));
     }
 
@@ -184,29 +172,34 @@ fn closing_line(FailedRun { plan, done, files, .. }: &FailedRun, count: usize) -
     let (label, command) =
         if verdict.class.is_violation() { (&verdict.fingerprint, "shrink") } else { (&verdict.check, "replay") };
     let next = match files {
-        Ok(files) => format!("{} {command} {}", plan.system.command, called::word(&files.plan)),
+        Ok(files) => format!("{} {command} {}", plan.system.command, called::word(&files.shortest)),
         Err(_) => "not saved".to_owned(),
     };
-    brief::failure_line(verdict.class, label, &counted(count as u64, "run"), &next)
+    let label = cause::add_to_label(label, done.result.confirmed_cause());
+    brief::failure_line(verdict.class, &label, &counted(count as u64, "run"), &next)
 }
 
-/// Returns the first failure of each fingerprint with the number of runs that had it, violations first.
-fn group_by_fingerprint(mut failures: Vec<&FailedRun>) -> Vec<(&FailedRun, usize)> {
-    failures.sort_by_key(|failure| !failure.done.result.verdict.class.is_violation());
-    let mut groups: Vec<(&FailedRun, usize)> = Vec::new();
-    for failure in failures {
-        let fingerprint = &failure.done.result.verdict.fingerprint;
-        match groups.iter_mut().find(|(first, _)| first.done.result.verdict.fingerprint == *fingerprint) {
-            Some((_, count)) => *count += 1,
-            None => groups.push((failure, 1)),
+/// Returns the lines that count the runs of a group, and list the fingerprints that differ from that of its first run.
+/// Unless `is_complete`, the closing line has the count, so there are no lines if all fingerprints are equal.
+fn other_runs_lines(group: &[&FailedRun], is_complete: bool) -> String {
+    let mut fingerprints = BTreeSet::from([&group[0].symptom.fingerprint]);
+    let mut others = String::new();
+    for FailedRun { plan, symptom, .. } in group.iter().copied() {
+        if fingerprints.insert(&symptom.fingerprint) {
+            others += &format!("  {}: {}\n", plan.title(), text::inline(&symptom.fingerprint));
         }
     }
-    groups
+    match group.len() {
+        count if count == 1 || (others.is_empty() && !is_complete) => String::new(),
+        count if others.is_empty() => format!("{count} runs failed the same way.\n"),
+        count => format!("{count} runs have this cause, some with another symptom:\n{others}"),
+    }
 }
 
-/// Prints one failure that `count` runs had, followed by the commands that replay and shrink it. `in_full` adds the
+/// Prints the first failure of a group, followed by the commands that replay and shrink it. `in_full` adds the
 /// report and the explanation.
-fn print_failure(jobs: &Jobs<'_>, failure: &FailedRun, count: usize, in_full: bool) {
+fn print_failure(jobs: &Jobs<'_>, group: &[&FailedRun], in_full: bool) {
+    let failure = group[0];
     let tests_system = matches!(jobs.kind, RunKind::System);
     let has_system_file = tests_system && jobs.tested.system.needs_system_file;
     let is_complete = jobs.args.verbose || !has_system_file;
@@ -221,6 +214,7 @@ fn print_failure(jobs: &Jobs<'_>, failure: &FailedRun, count: usize, in_full: bo
     } else if class.is_violation() {
         let outcome = any_failure::outcome_label(class, &result.verdict.check);
         format!("{outcome}: {}\n", text::inline(&result.verdict.fingerprint))
+            + &any_failure::confirmed_cause_lines(result)
     } else {
         format!(
             "{}: seed {}\n{}",
@@ -232,11 +226,8 @@ fn print_failure(jobs: &Jobs<'_>, failure: &FailedRun, count: usize, in_full: bo
     // The explanation can take many runs, so print the failure first.
     output::print(&format!("\n{}", blame::add_to_report(done.blame.as_ref(), &report)));
 
-    let mut text =
-        if in_full { any_failure::format_explanation(plan, result, failure.run_experiments()) } else { String::new() };
-    if count > 1 && is_complete {
-        text += &format!("{count} runs failed the same way.\n");
-    }
+    let mut text = if in_full { any_failure::explanation_if_faults_matter(plan, done) } else { String::new() };
+    text += &other_runs_lines(group, is_complete);
     text += &match &failure.files {
         Ok(files) => any_failure::follow_up_lines(plan.system, class, files, is_complete),
         Err(_) => text::guarded(&format!("This failure could not be saved. Its plan:\n\n{plan}\n")),
@@ -350,6 +341,7 @@ fn failed_run_as_json(FailedRun { plan, done, files, .. }: &FailedRun) -> serde_
     object["without_faults"] = json!(done.blame);
     object["unconfirmed"] = json!(done.is_unconfirmed);
     object["plan"] = json!(files.map(|files| &files.plan));
+    object["cut_plan"] = json!(files.and_then(|files| files.cut.as_ref()));
     object["report"] = json!(files.map(|files| &files.report));
     object["page"] = json!(files.and_then(|files| files.page.as_ref()));
     object["not-kept"] = json!(files.is_none().then(|| plan.to_string()));

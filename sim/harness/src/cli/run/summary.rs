@@ -1,10 +1,11 @@
 //! Combines the results of all runs of `run` or `test`, and derives the exit status from them.
 
-use std::{cell::OnceCell, collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 use super::{
     RunKind,
     cases::{FailingCases, WorstOutcomes},
+    experiments::Symptom,
 };
 use crate::{
     any::AnyPlan,
@@ -70,8 +71,8 @@ pub(super) struct FailedRun {
     pub done: FinishedJob,
     /// The paths of the saved plan and reports, or the error from writing them.
     pub files: anyhow::Result<save::FailureFiles>,
-    /// The results of the extra runs that explain the failure, once they are done.
-    pub experiments: OnceCell<Vec<String>>,
+    /// The fingerprint and the guessed cause, before any experiment.
+    pub symptom: Symptom,
 }
 
 impl Summary {

@@ -1,0 +1,90 @@
+//! Runs the experiments that explain a new failure, and stores their results with its run.
+//!
+//! The system first tests its guess with a *cut plan*, which has only the suspected steps. If that fails too, the
+//! other experiments use it, because it is much cheaper than the original. No experiment changes the verdict.
+
+use std::{io, ops::ControlFlow};
+
+use super::{
+    blame, known,
+    pool::{FinishedJob, Pool},
+};
+use crate::{
+    any::{AnyPlan, CutPlan, Diagnosis, Search},
+    cli::{
+        output::{any_failure, progress},
+        worker::Job,
+    },
+    report::blame::Blame,
+    run::RunOptions,
+};
+
+/// Searches for the guilty step of a violation, and runs the plan without faults. With [`Search::Thorough`], it also
+/// does the system's other cheap experiments. `without_checks` names the checkers that were disabled in the run.
+pub fn diagnose(
+    pool: &Pool,
+    plan: &AnyPlan,
+    done: &mut FinishedJob,
+    without_checks: &[String],
+    search: Search,
+) -> io::Result<()> {
+    let diagnosis = find_cause(pool, plan, done, without_checks, search)?;
+    let Diagnosis { guilty, cut, control, mut lines, fails_without_power_loss } = diagnosis;
+    let (short_plan, short_result) = match &cut {
+        Some(CutPlan { plan, result }) if guilty.is_some() => (plan, result),
+        _ => (plan, &done.result),
+    };
+    done.blame = match control {
+        Some(control) => Some(blame::from_control(plan, &done.result.verdict, &control)),
+        None => blame::run_without_faults(pool, short_plan, &done.result.verdict, without_checks)?,
+    };
+
+    let needs_faults = !done.blame.as_ref().is_some_and(Blame::reproduces_without_faults);
+    if needs_faults && search == Search::Thorough && done.result.story.is_some() {
+        let mut result = short_result.clone();
+        result.story.get_or_insert_default().fails_without_power_loss = fails_without_power_loss;
+        lines.extend(any_failure::cheap_experiments(short_plan, &result));
+    }
+    let Some(story) = &mut done.result.story else { return Ok(()) };
+    if needs_faults {
+        story.guilty = guilty;
+        story.experiments = lines;
+        done.cut = cut.map(Box::new);
+    } else {
+        story.damage.clear();
+        story.damaging_step = None;
+    }
+    Ok(())
+}
+
+/// Lets the system run its experiments in the pool's workers.
+fn find_cause(
+    pool: &Pool,
+    plan: &AnyPlan,
+    done: &FinishedJob,
+    without_checks: &[String],
+    search: Search,
+) -> io::Result<Diagnosis> {
+    if !done.result.verdict.class.is_violation() || any_failure::skips_experiments() {
+        return Ok(Diagnosis::default());
+    }
+    let pool = Pool { workers: 1, confirm_failures: false, spot_check_one_in: 0, forward_stderr: false, ..*pool };
+    let mut error = None;
+    let mut run = |variant: &AnyPlan, report: bool| {
+        let options = RunOptions { without_checks: without_checks.to_vec(), report, ..RunOptions::default() };
+        let mut result = None;
+        let ran = pool.run(std::iter::once(Job { options, ..Job::single(variant) }), |finished| {
+            result = Some(finished.result);
+            ControlFlow::Continue(())
+        });
+        error = error.take().or(ran.err());
+        result.filter(|_| !pool.is_over())
+    };
+    let backend = plan.system.backend;
+    let mut diagnosis =
+        progress::during("searching for the cause", || backend.find_cause(plan, &done.result, search, &mut run));
+
+    // The replay of a known failure succeeds, so such a plan cannot stand for a new one.
+    diagnosis.cut.take_if(|cut| known::accepts(&plan.body.known_failures, &cut.plan, &cut.result));
+    error.map_or(Ok(diagnosis), Err)
+}
