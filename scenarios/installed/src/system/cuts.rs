@@ -2,14 +2,14 @@
 
 use harness::{
     Plan,
-    plan::{Nanos, Step, When},
+    plan::{Nanos, On, Step, When},
     shrink::without_step,
 };
 use machine::disk::DiskModel;
 
 use super::faults::InjectedFaults;
 use crate::spec::{
-    Installed,
+    Installed, knobs,
     steps::{Action, StepKind},
 };
 
@@ -20,9 +20,24 @@ const CRASH_POSTPONEMENT: Nanos = Nanos::millis(73);
 /// The longest wait before a revealing restart, after the suspected fault has ended.
 const REVEAL_DELAY_MAX: Nanos = Nanos::secs(2);
 
+/// The number of writes before the fault of a bare cut, and the time that they may take.
+const BARE_WRITES: u64 = 4;
+const BARE_WORK_TIME: Nanos = Nanos::secs(15);
+
+/// The time for which a bare cut continues after its check.
+const BARE_REST: Nanos = Nanos::millis(100);
+
+/// Returns the extents to try, the cheapest first, each with the `revealing` fault if that cut should include it.
+pub fn attempts(revealing: Option<usize>) -> [(Extent, Option<usize>); 4] {
+    [(Extent::Bare, None), (Extent::Bare, revealing), (Extent::Alone, revealing), (Extent::Prefix, revealing)]
+}
+
 /// How much of the time before the suspected fault a cut keeps.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
+    /// In a plan with rounds, only some writes, the step that leads to the fault, the fault, and a check. In other
+    /// plans, the same as `Alone`.
+    Bare,
     /// Only the fault, or its round (the steps between two `check` steps).
     Alone,
     /// Every earlier step, so that the fault does exactly the same damage.
@@ -48,7 +63,11 @@ impl Cut {
         let positions: Vec<usize> = faults.steps(index).map(|timing| timing.position).collect();
         let kinds = || plan.steps.iter().map(|step| step.action.step_kind());
         let has_rounds = kinds().any(|kind| kind == StepKind::Check || kind.is_state_step());
-        let (cut_plan, cut_positions) = if extent == Extent::Alone && !has_rounds {
+        let can_be_bare =
+            has_rounds && kinds().any(|kind| kind == StepKind::Work) && !kinds().any(StepKind::is_state_step);
+        let (cut_plan, cut_positions) = if extent == Extent::Bare && can_be_bare {
+            bare_round(plan, faults, &positions)
+        } else if extent != Extent::Prefix && !has_rounds {
             let alone = faults.plan_with_only(index..=index);
             let is_fault = |position: &usize| !alone.steps[*position].action.step_kind().is_passive();
             let cut_positions = (0..alone.steps.len()).filter(is_fault).collect();
@@ -111,6 +130,52 @@ impl Cut {
     }
 }
 
+/// Returns the plan of an [`Extent::Bare`] cut, and the positions of the `suspects` in it.
+fn bare_round(
+    plan: &Plan<Installed>,
+    faults: &InjectedFaults<'_>,
+    suspects: &[usize],
+) -> (Plan<Installed>, Vec<usize>) {
+    let kind = |position: usize| plan.steps[position].action.step_kind();
+    let after = |step: usize| When::After { step: step as u64, wait: Nanos::ZERO };
+    let work = |writes| Action::Work { writes, lasting: BARE_WORK_TIME };
+    let first = suspects[0];
+    let event = if let When::On(on) = &plan.steps[first].when { Some(on) } else { None };
+
+    // The step that leads to the fault is the one whose event it waits for, or else the round's last command.
+    let awaited = event.and_then(|on| on.after).map(|number| number as usize - 1);
+    let mut earlier = (0..first).rev().take_while(|position| kind(*position) != StepKind::Check);
+    let command = earlier.find(|position| matches!(kind(*position), StepKind::Admin | StepKind::Upgrade));
+    let leading = awaited.filter(|position| !kind(*position).is_passive()).or(command);
+
+    let mut steps = vec![Step { when: When::At(Nanos::ZERO), action: work(BARE_WRITES) }];
+    if let Some(leading) = leading {
+        steps.push(Step { when: after(steps.len()), action: faults.resolved_action(leading) });
+        if event.is_none() {
+            steps.push(Step { when: after(steps.len()), action: work(0) });
+        }
+    }
+    let start = steps.len();
+    for position in suspects {
+        let when = match event {
+            Some(on) if *position == first => When::On(On { after: Some(start as u64), ..on.clone() }),
+            _ => after(steps.len()),
+        };
+        steps.push(Step { when, action: faults.resolved_action(*position) });
+    }
+    steps.push(Step { when: after(start), action: work(0) });
+    if let Some(check) = plan.steps.iter().find(|step| step.action.step_kind() == StepKind::Check) {
+        steps.push(Step { when: after(steps.len()), action: check.action.clone() });
+    }
+
+    let mut bare = Plan { steps, ..plan.clone() };
+    bare.knobs.set(knobs::REST, BARE_REST);
+    for knob in knobs::USAGES.iter().filter(|knob| knob.is_fault) {
+        bare.knobs.reset(knob.name);
+    }
+    (bare, (start..start + suspects.len()).collect())
+}
+
 /// Returns the rounds of `plan` up to that of the `suspects`, without the faults that `disabled` lacks, and the new
 /// positions of the suspects.
 fn keep_rounds(
@@ -123,12 +188,12 @@ fn keep_rounds(
     let first = suspects.iter().copied().min().unwrap_or(0);
     let last = suspects.iter().copied().max().unwrap_or(0);
     let earlier_check = (0..first).rfind(|position| kind(*position) == StepKind::Check);
-    let start = earlier_check.filter(|_| extent == Extent::Alone).map_or(0, |check| check + 1);
+    let start = earlier_check.filter(|_| extent != Extent::Prefix).map_or(0, |check| check + 1);
     let ends_round = |position: &usize| matches!(kind(*position), StepKind::Check | StepKind::CompareState);
     let end = (last..plan.steps.len()).find(ends_round).map_or(plan.steps.len(), |check| check + 1);
 
     let is_kept = |position: usize| {
-        let only_counts = extent == Extent::Alone && kind(position) == StepKind::Count;
+        let only_counts = extent != Extent::Prefix && kind(position) == StepKind::Count;
         let is_disabled = disabled.steps[position].action != plan.steps[position].action;
         (start..end).contains(&position) && !only_counts && !(is_disabled && position > last)
     };

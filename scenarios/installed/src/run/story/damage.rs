@@ -223,13 +223,18 @@ impl Damage<'_> {
         self.precedes(warning) && self.files.iter().any(|file| file.is_named_in(warning.line) && !is_harmless(file))
     }
 
-    /// Returns the warning that names one of the files, or else the machine's last one before its next fault.
+    /// Returns the warning that names one of the files, or else the machine's first one before its next fault.
     fn own_warning<'w>(&self, faults: &[Fault], warnings: &'w [Warning<'w>]) -> Option<&'w Warning<'w>> {
         if let Some(index) = self.warning {
             return warnings.get(index);
         }
         let next = faults.iter().find(|fault| fault.node == Some(self.node) && fault.at_ns > self.fault.at_ns);
-        warnings.iter().rfind(|warning| self.precedes(warning) && next.is_none_or(|next| warning.at_ns < next.at_ns))
+        let is_about_leftover = |line| self.files.iter().any(|file| file.is_leftover() && file.is_named_in(line));
+        warnings.iter().find(|warning| {
+            self.precedes(warning)
+                && !is_about_leftover(warning.line)
+                && next.is_none_or(|next| warning.at_ns < next.at_ns)
+        })
     }
 
     /// Returns the fault with its first file, unless other files are just as likely to matter.

@@ -27,7 +27,7 @@ use crate::{
         steps::{Action, StepKind},
     },
     system::{
-        cuts::{Cut, Extent},
+        cuts::{self, Cut, Extent},
         faults::InjectedFaults,
         shrink::sweeps,
     },
@@ -130,8 +130,7 @@ impl<'a> Experiments<'a, '_> {
     /// Tests one fault, with the cheapest cut first.
     fn test(&mut self, index: usize) -> Option<Diagnosis> {
         let revealing = self.damage(index).and_then(|damage| self.faults.index_of(damage.revealing_step?));
-        let cuts = [(Extent::Alone, None), (Extent::Alone, revealing), (Extent::Prefix, revealing)];
-        cuts.into_iter().find_map(|(extent, revealing)| self.test_cut(index, extent, revealing))
+        cuts::attempts(revealing).into_iter().find_map(|(extent, revealing)| self.test_cut(index, extent, revealing))
     }
 
     /// Returns the diagnosis if this cut fails, and passes without the suspected fault.
@@ -141,7 +140,6 @@ impl<'a> Experiments<'a, '_> {
         }
         let cut = Cut::new(self.plan, self.faults, index, extent, revealing);
         let failed = self.run(&cut.plan, true).filter(|result| result.verdict.class.is_violation())?;
-        let control = self.passing(&cut.without_suspect())?;
 
         let damage = self.damage(index);
         let has_same_damage = extent == Extent::Prefix
@@ -150,10 +148,12 @@ impl<'a> Experiments<'a, '_> {
                     && damage.is_some_and(|damage| damage.cause == again.cause)
             });
         let has_direct_clue = damage.is_some_and(|damage| damage.has_direct_clue);
-        let is_same_bug = self.fails_alike(&failed) || (has_direct_clue && has_same_damage);
-        if !is_same_bug && self.other_symptom.is_some() {
+        let is_same_bug = self.fails_alike(&failed) || has_direct_clue;
+        // With other timing, the same fault may damage another file, and so hit another bug.
+        if (damage.is_some() && !has_same_damage) || (!is_same_bug && self.other_symptom.is_some()) {
             return None;
         }
+        let control = self.passing(&cut.without_suspect())?;
 
         let is_shorter = cut.plan.steps.len() < self.plan.steps.len();
         let mut diagnosis = Diagnosis { lines: self.describe_cut(index, &cut, &failed, is_shorter), ..<_>::default() };
@@ -171,7 +171,7 @@ impl<'a> Experiments<'a, '_> {
         let damage = damage.filter(|damage| has_direct_clue || self.do_files_matter(&cut, damage));
         let mut guilty = self.describe_guilty(index, damage, revealing);
         guilty.cause = match damage {
-            Some(damage) => damage.cause.clone().filter(|_| has_same_damage),
+            Some(damage) => damage.cause.clone(),
             // After other faults, this one may only reveal their damage.
             None => self.cause_in_function(guilty.step).filter(|_| !cut.has_other_faults()),
         };

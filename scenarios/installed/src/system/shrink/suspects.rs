@@ -9,7 +9,7 @@ use super::Candidate;
 use crate::{
     spec::{Installed, steps::StepKind},
     system::{
-        cuts::{Cut, Extent},
+        cuts::{self, Cut},
         faults::InjectedFaults,
     },
 };
@@ -28,18 +28,10 @@ pub fn damaging_fault(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candida
     let revealing = damage.and_then(|damage| faults.index_of(damage.revealing_step?));
 
     let mut candidates = Vec::new();
-    if can_keep_only_faults(plan) {
-        let admin = (0..damaging).rfind(|index| {
-            faults.steps(*index).any(|timing| plan.steps[timing.position].action.step_kind() == StepKind::Admin)
-        });
-        let with_admin = faults.plan_with_only(admin.into_iter().chain([damaging]).chain(revealing));
-        candidates.push(("with only the damaging fault and the last command".to_owned(), with_admin));
-    }
-    for (extent, revealing) in [(Extent::Alone, None), (Extent::Alone, revealing), (Extent::Prefix, revealing)] {
+    for (extent, revealing) in cuts::attempts(revealing) {
         let cut = Cut::new(plan, &faults, damaging, extent, revealing);
         candidates.push(("cut down to the damaging fault".to_owned(), cut.plan));
     }
-    candidates.sort_by_key(|(_, candidate)| candidate.steps.len());
     shorter_than(plan, candidates)
 }
 

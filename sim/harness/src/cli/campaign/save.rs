@@ -23,7 +23,7 @@ use crate::{
 /// such a file behind.
 pub const PARTIAL_EXTENSION: &str = "partial";
 
-/// The name of a failure's cut plan in a corpus, and its extension elsewhere.
+/// The name of a failure's cut plan in a corpus.
 pub const CUT_PLAN_FILE: &str = "cut.toml";
 
 /// The paths of the files that were saved for a failure.
@@ -68,7 +68,8 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
         let whole_millis = elapsed_ns / Nanos::millis(1).0;
         Nanos::millis(whole_millis)
     });
-    let cut = save_cut_plan(file(CUT_PLAN_FILE), done, build)?;
+    // With a prefix, patterns such as `faults-*.toml` match only the original.
+    let cut = save_cut_plan(out_dir.join(format!("cut-{stem}.toml")), done, build)?;
     let shortest = cut.clone().filter(|_| result.guilty_step().is_some()).unwrap_or_else(|| file("toml"));
     let files = FailureFiles { plan: file("toml"), cut, shortest, report: file("txt"), page, state, hangs_at };
 
