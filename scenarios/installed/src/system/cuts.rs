@@ -24,6 +24,9 @@ const REVEAL_DELAY_MAX: Nanos = Nanos::secs(2);
 const BARE_WRITES: u64 = 4;
 const BARE_WORK_TIME: Nanos = Nanos::secs(15);
 
+/// The time that a server gets to write out its own buffers, so that a power loss takes away only unsynced data.
+const BARE_IDLE_TIME: Nanos = Nanos::millis(200);
+
 /// The time for which a bare cut continues after its check.
 const BARE_REST: Nanos = Nanos::millis(100);
 
@@ -154,6 +157,9 @@ fn bare_round(
         if event.is_none() {
             steps.push(Step { when: after(steps.len()), action: work(0) });
         }
+    }
+    if leading.is_none() && event.is_none() && kind(first) == StepKind::PowerLoss {
+        steps.push(Step { when: after(steps.len()), action: Action::Idle { lasting: BARE_IDLE_TIME } });
     }
     let start = steps.len();
     for position in suspects {

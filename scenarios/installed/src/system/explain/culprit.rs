@@ -139,6 +139,10 @@ impl<'a> Experiments<'a, '_> {
             return None;
         }
         let cut = Cut::new(self.plan, self.faults, index, extent, revealing);
+        let is_shorter = cut.plan.steps.len() < self.plan.steps.len();
+        if !is_shorter && extent != Extent::Prefix {
+            return None;
+        }
         let failed = self.run(&cut.plan, true).filter(|result| result.verdict.class.is_violation())?;
 
         let damage = self.damage(index);
@@ -155,7 +159,12 @@ impl<'a> Experiments<'a, '_> {
         }
         let control = self.passing(&cut.without_suspect())?;
 
-        let is_shorter = cut.plan.steps.len() < self.plan.steps.len();
+        let do_files_matter = damage.is_some_and(|damage| has_direct_clue || self.do_files_matter(&cut, damage));
+        // The original may depend on its lost data although this cut does not. Only the prefix can tell.
+        if !do_files_matter && extent != Extent::Prefix && damage.is_some_and(|damage| damage.has_lost_data) {
+            return None;
+        }
+
         let mut diagnosis = Diagnosis { lines: self.describe_cut(index, &cut, &failed, is_shorter), ..<_>::default() };
         if !super::is_lost_write_search_cheap(failed.verdict.step) || !is_same_bug {
             diagnosis.lines.extend(self.test_ext4(&cut));
@@ -168,7 +177,7 @@ impl<'a> Experiments<'a, '_> {
             return None;
         }
 
-        let damage = damage.filter(|damage| has_direct_clue || self.do_files_matter(&cut, damage));
+        let damage = damage.filter(|_| do_files_matter);
         let mut guilty = self.describe_guilty(index, damage, revealing);
         guilty.cause = match damage {
             Some(damage) => damage.cause.clone(),
@@ -296,7 +305,7 @@ impl<'a> Experiments<'a, '_> {
         }
         let mut lines = vec![line];
         if !self.fails_alike(failed) {
-            let detail = failed.verdict.detail.lines().next().unwrap_or_default();
+            let detail = failed.failures.first().and_then(|failure| failure.message.lines().next()).unwrap_or_default();
             lines.push(format!("the cut plan has another symptom: {detail}"));
         }
         lines
