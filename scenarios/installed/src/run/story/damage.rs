@@ -237,11 +237,11 @@ impl Damage<'_> {
         })
     }
 
-    /// Returns the fault with its first file, unless other files are just as likely to matter.
+    /// Returns the fault with its first file, if a message names that file or no other one can matter.
     fn cause(&self, core: &Core<'_>) -> Option<Cause> {
         let first = &self.files[0];
         let place = first.place();
-        let has_rival = self.files.iter().any(|file| file.rank() <= first.rank() && file.place() != place);
+        let has_rival = self.files.iter().any(|file| file.is_damaged() >= first.is_damaged() && file.place() != place);
         let fault = self.fault.action.step_kind().as_str().to_owned();
         let machine = core.machine_kind(self.node).to_string();
         (self.is_first_file_named || !has_rival).then_some(Cause { fault, machine, place })

@@ -76,7 +76,7 @@ pub fn affected_by(core: &Core<'_>, fault: &Fault, node: usize) -> Vec<AffectedF
 impl AffectedFile {
     /// Ranks the effect, the most harmful first. A lost rename or name takes away a whole file, whereas most programs
     /// expect to lose the unsynced end of one, or to find one that they had removed.
-    pub fn rank(&self) -> u8 {
+    fn rank(&self) -> u8 {
         match self.effect {
             Effect::Lost(FileLoss::Rename { .. }) => 0,
             Effect::Lost(FileLoss::Name) => 1,
