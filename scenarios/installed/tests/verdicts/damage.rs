@@ -131,3 +131,16 @@ fn a_series_of_excused_exits_is_not_the_first_error() {
     folder.write_plan(system, "{ at = '19s', do = 'mark' }");
     expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("the same way"), Not(&Prints("the first error"))]);
 }
+
+#[test]
+fn a_command_that_reads_a_damaged_file_only_reveals_the_damage() {
+    let system = "[node.db]\nready = 'true'\ncommand = 'exec sleep 1d'\n\
+        [admin.save]\nsteps = [{ do = 'run', local = true, command = ': >a.inf; sync; echo 1 >a.inf' }]\n\
+        [admin.read]\nsteps = [{ do = 'check', local = true, command = 'grep 1 a.inf || ! echo a.inf is bad' }]\n\
+        [run]\ntime = '4s'\nrecovery = '1s'\ndisk = 'ext4'\n";
+    let steps = "{ at = '1s', do = 'admin', name = 'save', node = 'db' }, \
+        { at = '2s', do = 'power-loss', node = 'db' }, { at = '3s', do = 'admin', name = 'read', node = 'db' }";
+    let folder = Folder::new("").explaining();
+    folder.write_plan(system, steps);
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("passes without step 2"), Prints("<- only reveals")]);
+}

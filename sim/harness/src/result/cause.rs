@@ -24,7 +24,7 @@ pub enum Place {
     File {
         /// Its path, with `*` for each word that contains a digit.
         file: String,
-        /// What happened to it, such as `lost rename`. Corpora store this text, so it must not change.
+        /// The fault's effect, such as `lost rename`. Corpora store this text, so it must not change.
         effect: String,
     },
     /// The function that the fault interrupted, or in which the program crashed.

@@ -113,6 +113,12 @@ impl<'a> Experiments<'a, '_> {
         result.verdict.fingerprint == self.result.verdict.fingerprint
     }
 
+    /// Whether the steps with this index include an admin command or an upgrade.
+    fn is_command(&self, index: usize) -> bool {
+        let mut kinds = self.faults.steps(index).map(|timing| self.plan.steps[timing.position].action.step_kind());
+        kinds.any(|kind| matches!(kind, StepKind::Admin | StepKind::Upgrade))
+    }
+
     /// Returns what a fault did to files in the original run.
     fn damage(&self, index: usize) -> Option<&'a FileDamage> {
         file_damages(self.result).iter().find(|damage| self.faults.index_of(damage.step) == Some(index))
@@ -122,7 +128,10 @@ impl<'a> Experiments<'a, '_> {
     fn test_guesses(&mut self) -> Option<Diagnosis> {
         let damages = file_damages(self.result).iter().filter(|damage| damage.is_suspect);
         let mut guesses: Vec<usize> = damages.filter_map(|damage| self.faults.index_of(damage.step)).collect();
-        guesses.push(self.faults.suspects[0]);
+        // If the run points to an earlier fault, the last step probably only reveals its damage.
+        if self.faults.damaging.is_none() {
+            guesses.push(self.faults.suspects[0]);
+        }
         guesses.dedup();
         guesses.into_iter().take(GUESSES_MAX).find_map(|index| self.test(index))
     }
@@ -130,7 +139,11 @@ impl<'a> Experiments<'a, '_> {
     /// Tests one fault, with the cheapest cut first.
     fn test(&mut self, index: usize) -> Option<Diagnosis> {
         let revealing = self.damage(index).and_then(|damage| self.faults.index_of(damage.revealing_step?));
-        cuts::attempts(revealing).into_iter().find_map(|(extent, revealing)| self.test_cut(index, extent, revealing))
+        let last = self.faults.suspects[0];
+        let is_revealed_by_command = self.faults.damaging == Some(index) && last > index && self.is_command(last);
+        cuts::attempts(revealing.or(is_revealed_by_command.then_some(last)))
+            .into_iter()
+            .find_map(|(extent, revealing)| self.test_cut(index, extent, revealing))
     }
 
     /// Returns the diagnosis if this cut fails, and passes without the suspected fault.
@@ -140,7 +153,8 @@ impl<'a> Experiments<'a, '_> {
         }
         let cut = Cut::new(self.plan, self.faults, index, extent, revealing);
         let is_shorter = cut.plan.steps.len() < self.plan.steps.len();
-        if !is_shorter && extent != Extent::Prefix {
+        // A command may fail merely because the commands before it are gone.
+        if (!is_shorter || self.is_command(index)) && extent != Extent::Prefix {
             return None;
         }
         let failed = self.run(&cut.plan, true).filter(|result| result.verdict.class.is_violation())?;
@@ -185,9 +199,7 @@ impl<'a> Experiments<'a, '_> {
             None => self.cause_in_function(guilty.step).filter(|_| !cut.has_other_faults()),
         };
         diagnosis.guilty = Some(guilty);
-        let removes_command =
-            |(_, action): &(usize, Action)| matches!(action.step_kind(), StepKind::Admin | StepKind::Upgrade);
-        if !cut.has_other_faults() && !cut.suspects.iter().any(removes_command) {
+        if !cut.has_other_faults() && !self.is_command(index) {
             diagnosis.control = Some(control.verdict);
         }
         Some(diagnosis)

@@ -29,7 +29,7 @@ pub(super) const FAILURES_IN_FULL: usize = 3;
 /// The number of different guesses that are tested for one fingerprint.
 const GUESSES_PER_FINGERPRINT_MAX: usize = 4;
 
-/// What a failing run shows without any experiment.
+/// The fingerprint and the guessed cause of a failing run.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Symptom {
     pub fingerprint: String,
