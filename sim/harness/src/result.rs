@@ -85,7 +85,7 @@ pub struct RunResult {
     /// The `caused by` parts of the `known` entry that accepts the failure, which control runs confirmed.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub confirmed_causes: Vec<String>,
+    pub confirmed_parts: Vec<String>,
     /// A sentence for each known bug that the failure matches or resembles.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

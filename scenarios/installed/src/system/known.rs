@@ -21,7 +21,7 @@ pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: Run
         return;
     }
     if let Some((entry, confirmed)) = accepting_entry(plan, result, run_control) {
-        result.confirmed_causes = confirmed;
+        result.confirmed_parts = confirmed;
         if let Some(note) = entry.note() {
             result.hints.push(format!("This is a known bug: {note}"));
         }

@@ -496,6 +496,6 @@ impl Shrinker {
 fn is_same_failure(result: &RunResult, wanted: &RunResult) -> bool {
     result.verdict.class == wanted.verdict.class
         && result.verdict.fingerprint == wanted.verdict.fingerprint
-        && result.confirmed_causes == wanted.confirmed_causes
+        && result.confirmed_parts == wanted.confirmed_parts
         && (result.is_armed() || !wanted.is_armed())
 }

@@ -20,7 +20,7 @@ impl RunResult {
             written: None,
             differing_writes: Vec::new(),
             story: None,
-            confirmed_causes: Vec::new(),
+            confirmed_parts: Vec::new(),
             hints: Vec::new(),
             notes: SystemNotes::default(),
             verdict,

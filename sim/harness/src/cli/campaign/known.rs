@@ -40,7 +40,7 @@ pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bo
     let verdict = &result.verdict;
     let ingredients =
         if any_has_cause(entries) { ingredients(entries, plan, result).unwrap_or_default() } else { Vec::new() };
-    is_known(entries, verdict.class, &verdict.fingerprint, &[&ingredients[..], &result.confirmed_causes].concat())
+    is_known(entries, verdict.class, &verdict.fingerprint, &[&ingredients[..], &result.confirmed_parts].concat())
 }
 
 /// Returns the features of a plan that may have caused its failure, for comparison with the `when` clause of a `known`

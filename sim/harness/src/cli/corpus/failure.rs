@@ -102,7 +102,7 @@ pub struct FailureRecord {
     pub ingredients: Option<Vec<String>>,
     /// The `caused by` parts of the `known` entry that accepts the failure, which control runs confirmed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub confirmed_causes: Vec<String>,
+    pub confirmed_parts: Vec<String>,
     /// A sentence for each known bug that the failure resembles.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
@@ -328,7 +328,7 @@ impl FailureRecord {
             // With no ingredients to remove, the cause is known without shrinking.
             cause: ingredients.clone().filter(Vec::is_empty),
             ingredients,
-            confirmed_causes: done.result.confirmed_causes.clone(),
+            confirmed_parts: done.result.confirmed_parts.clone(),
             hints: if is_known { Vec::new() } else { done.result.hints.clone() },
             confirmed_cause: done.result.confirmed_cause().cloned(),
             replay: None,
@@ -357,7 +357,7 @@ impl FailureRecord {
             is_unconfirmed: false,
             without_faults: None,
             ingredients: None,
-            confirmed_causes: Vec::new(),
+            confirmed_parts: Vec::new(),
             hints: Vec::new(),
             cause: None,
             confirmed_cause: None,
@@ -399,7 +399,7 @@ impl FailureRecord {
 
     /// Whether one of the user's `known` entries accepts this failure.
     pub fn is_known(&self, entries: &[known::KnownEntry]) -> bool {
-        let ingredients = [self.ingredients.as_deref().unwrap_or_default(), &self.confirmed_causes].concat();
+        let ingredients = [self.ingredients.as_deref().unwrap_or_default(), &self.confirmed_parts].concat();
         known::is_known(entries, self.class, &self.fingerprint, &ingredients)
     }
 

@@ -86,8 +86,7 @@ fn group_by_cause(failures: &[ClassifiedFailure]) -> Vec<Vec<&ClassifiedFailure>
     let mut groups = BTreeMap::<_, Vec<&ClassifiedFailure>>::new();
     for classified in failures {
         let record = &classified.failure.record;
-        let key =
-            (&record.fingerprint, record.cause.as_ref().or(record.ingredients.as_ref()), &record.confirmed_causes);
+        let key = (&record.fingerprint, record.cause.as_ref().or(record.ingredients.as_ref()), &record.confirmed_parts);
         groups.entry(key).or_default().push(classified);
     }
     groups.into_values().collect()

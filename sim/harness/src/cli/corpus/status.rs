@@ -337,7 +337,7 @@ mod tests {
             is_unconfirmed: false,
             without_faults: None,
             ingredients: None,
-            confirmed_causes: Vec::new(),
+            confirmed_parts: Vec::new(),
             hints: Vec::new(),
             cause: None,
             confirmed_cause: None,

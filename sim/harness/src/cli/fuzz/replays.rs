@@ -80,7 +80,7 @@ fn store_results(campaign: &Campaign, failures: &[CorpusFailure], results: &[Rep
             continue;
         }
         latest.record.replay = Some(Replay { identity_digest: header.identity.digest(), result: *result });
-        latest.record.confirmed_causes.clone_from(&replayed.record.confirmed_causes);
+        latest.record.confirmed_parts.clone_from(&replayed.record.confirmed_parts);
         // Without a system file, a failure lists its step kinds only if a `when` clause needed them when it was saved.
         if known::any_has_cause(&header.identity.known) && !source.tested.system.needs_system_file {
             latest.fill_in_ingredients();
@@ -107,7 +107,7 @@ struct ReplayProgress {
     /// A plan to retry with other seeds, because a step that the failure needs had no effect in its run.
     plan_to_retry: Option<RegressionPlan>,
     /// If a run reproduced the failure, the parts of a `known` entry that its control runs confirmed.
-    confirmed_causes: Option<Vec<String>>,
+    confirmed_parts: Option<Vec<String>>,
 }
 
 /// One plan to replay, and the saved failure that it belongs to.
@@ -135,8 +135,8 @@ impl Replayer<'_> {
         }
 
         for (failure, progress) in failures.iter_mut().zip(&progress) {
-            if let Some(confirmed) = &progress.confirmed_causes {
-                failure.record.confirmed_causes.clone_from(confirmed);
+            if let Some(confirmed) = &progress.confirmed_parts {
+                failure.record.confirmed_parts.clone_from(confirmed);
             }
             if let (None, Some(reason)) = (progress.result, &progress.why_untested) {
                 self.campaign.reporter.note(&format!("{} stays rare: {reason}", failure.name()));
@@ -191,7 +191,7 @@ impl Replayer<'_> {
             let progress = &mut progress[*failure_index];
             progress.result = progress.result.max(result);
             if result == Some(if_reproduced) {
-                progress.confirmed_causes = Some(done.result.confirmed_causes.clone());
+                progress.confirmed_parts = Some(done.result.confirmed_parts.clone());
             }
             if result.is_none() && progress.why_untested.is_none() {
                 progress.why_untested = Some(verdict.detail.clone());
