@@ -72,3 +72,11 @@ fn a_test_may_expect_a_panic() {
     folder.expect("[test]\ncommand = 'cat report'", "", 0, Passed(1));
     folder.expect(&format!("{SERVER}[test]\ncommand = 'cat report; ./keeper set db a b'"), "", 0, Passed(1));
 }
+
+#[test]
+#[ignore = "slow: it needs redis"]
+fn a_crash_handler_that_tests_all_writable_memory_ends() {
+    let system =
+        "[node.db]\ncommand = '(sleep 2; redis-cli debug segfault) & exec redis-server --enable-debug-command yes'";
+    Folder::new("").expect(system, "{ at = '3s', do = 'mark' }", 1, Fingerprint("programs-go-on/ended"));
+}

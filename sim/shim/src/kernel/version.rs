@@ -86,6 +86,8 @@ fixes! {
     PatchLimit => 4;
     /// A generated file in `/proc` is read-only if the program opened it that way.
     ProcAccessMode => 4;
+    /// `/proc/PID/maps` shows the shim's anonymous memory as inaccessible.
+    HiddenShimMemory => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

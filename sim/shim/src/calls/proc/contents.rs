@@ -2,7 +2,7 @@
 //!
 //! Memory use and CPU time are reported as constants, because the real figures differ from run to run.
 
-use core::{ffi::CStr, fmt};
+use core::{ffi::CStr, fmt, ops::Range};
 
 use super::{Target, inner_id, open_generated, outer_ids, read_numeric_field, thread_ids};
 use crate::{
@@ -190,6 +190,9 @@ fn write_fdinfo(_: &mut Task, _: Target, real_fdinfo: &CStr, out: &mut FileWrite
 /// trace.
 const SHIM_AREAS: [(usize, u64); 2] = [(SHIM, 0xf_9000), (ADDRESS, 0xc621_7000)];
 
+/// The addresses that contain the shim's image, the model, the shim's stacks and the jump counter's copy of the code.
+const SHIM_RANGE: Range<usize> = SHIM..SHIM + (1 << 36);
+
 /// One line of `/proc/PID/maps`, with the values that programs should see.
 struct MemoryArea {
     start: u64,
@@ -219,9 +222,11 @@ impl MemoryArea {
             0 => (0, 0),
             inode => stat::visible_device_and_inode(task, stat::makedev(hex(major)? as u32, hex(minor)? as u32), inode),
         };
-        let permissions = permissions.as_bytes().try_into().ok()?;
 
         let start = hex(start)?;
+        // After a crash, redis tests all writable anonymous memory by overwriting it.
+        let is_hidden = file == (0, 0) && SHIM_RANGE.contains(&(start as usize)) && task.has_fix(Fix::HiddenShimMemory);
+        let permissions = if is_hidden { *b"---p" } else { permissions.as_bytes().try_into().ok()? };
         let real_end = hex(end)?;
         let shim_area = SHIM_AREAS.iter().find(|(address, _)| *address as u64 == start);
         let end = shim_area.map_or(real_end, |(_, length)| start + length);
