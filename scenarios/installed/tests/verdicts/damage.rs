@@ -39,7 +39,7 @@ fn a_report_names_the_interrupted_file_and_only_the_new_warning() {
 fn the_suggested_entry_accepts_no_bug_in_another_file() {
     let folder = Folder::new("");
     folder.write_plan(REWRITES, &kill_at("a.inf"));
-    let cause = "when kill, at file-truncated a.inf";
+    let cause = "when caused by kill at file-truncated a.inf";
     expect(folder.run(&["shrink", "plan.toml"]), 0, &[Prints(cause)]);
     for (file, is_known) in [("a.inf", "true"), ("b.inf", "false")] {
         let found = folder.replay(&format!("{REWRITES}known = ['programs-go-on {cause}']"), &kill_at(file));
@@ -101,6 +101,14 @@ fn one_fingerprint_with_two_causes_is_two_entries_with_cut_plans() {
         let cut = failure.unwrap().path().join("cut.toml");
         expect(folder.run(&["replay", cut.to_str().unwrap(), "--bisect"]), 1, &[]);
     }
+}
+
+#[test]
+fn run_lists_each_cause_once() {
+    let folder = Folder::new(&format!("{REWRITES}faults = ['kill']")).explaining();
+    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..8"]);
+    let entries = |file| text.lines().filter(|line| line.starts_with("  FAIL ") && line.contains(file)).count();
+    assert_eq!((status, entries("`a.inf`"), entries("`b.inf`"), entries("")), (1, 1, 1, 2), "{text}");
 }
 
 #[test]

@@ -338,7 +338,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
 
         let files = save::save_failure(&args.out, &plan, &done, &build);
         let history = done.history.take();
-        let failure = FailedRun { symptom: Symptom::of(&done.result), plan, done, files };
+        let failure = FailedRun { symptom: Symptom::from_result(&done.result), plan, done, files };
         let fingerprint = &failure.done.result.verdict.fingerprint;
         // Installed programs are slow, and the report comes only after the last run. So announce a new failure now.
         if system.needs_system_file

@@ -317,8 +317,7 @@ impl<'a> Experiments<'a, '_> {
         }
         let mut lines = vec![line];
         if !self.fails_alike(failed) {
-            let detail = failed.failures.first().and_then(|failure| failure.message.lines().next()).unwrap_or_default();
-            lines.push(format!("the cut plan has another symptom: {detail}"));
+            lines.push(format!("the cut plan has another symptom: {}", failed.verdict.fingerprint));
         }
         lines
     }

@@ -43,7 +43,15 @@ pub fn diagnose(
     if needs_faults && search == Search::Thorough && done.result.story.is_some() {
         let mut result = short_result.clone();
         result.story.get_or_insert_default().fails_without_power_loss = fails_without_power_loss;
-        lines.extend(any_failure::cheap_experiments(short_plan, &result));
+        let mut further = any_failure::cheap_experiments(short_plan, &result);
+        // Times and sizes differ from those of the original run.
+        if guilty.is_some()
+            && cut.is_some()
+            && let Some(first) = further.first_mut()
+        {
+            first.insert_str(0, "in the cut plan, ");
+        }
+        lines.extend(further);
     }
     let Some(story) = &mut done.result.story else { return Ok(()) };
     if needs_faults {
@@ -85,6 +93,8 @@ fn find_cause(
         progress::during("searching for the cause", || backend.find_cause(plan, &done.result, search, &mut run));
 
     // The replay of a known failure succeeds, so such a plan cannot stand for a new one.
-    diagnosis.cut.take_if(|cut| known::accepts(&plan.body.known_failures, &cut.plan, &cut.result));
+    if diagnosis.cut.take_if(|cut| known::accepts(&plan.body.known_failures, &cut.plan, &cut.result)).is_some() {
+        diagnosis.lines.push("the cut plan is not saved, because its failure matches an entry in `known`".to_owned());
+    }
     error.map_or(Ok(diagnosis), Err)
 }

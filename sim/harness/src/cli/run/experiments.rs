@@ -51,14 +51,14 @@ enum GroupKey {
 }
 
 impl Symptom {
-    pub fn of(result: &RunResult) -> Self {
+    pub fn from_result(result: &RunResult) -> Self {
         let guess = result.likeliest_damage().filter(|_| !any_failure::skips_experiments());
         Self { fingerprint: result.verdict.fingerprint.clone(), guess: guess.and_then(|damage| damage.cause.clone()) }
     }
 }
 
 impl GroupKey {
-    fn of(result: &RunResult) -> Self {
+    fn from_result(result: &RunResult) -> Self {
         match result.confirmed_cause() {
             Some(cause) => Self::Cause(cause.clone()),
             None => Self::Fingerprint(result.verdict.fingerprint.clone()),
@@ -94,7 +94,7 @@ pub(super) fn examine(
         }
         let search = if *tested == 1 && groups.len() < FAILURES_IN_FULL { Search::Thorough } else { Search::Guess };
         diagnosis::diagnose(pool, plan, done, &args.without_check, search)?;
-        groups.insert(GroupKey::of(&done.result));
+        groups.insert(GroupKey::from_result(&done.result));
         if done.blame.is_some() || done.result.story.is_some() {
             *files = save::save_failure(&args.out, plan, done, &build);
         }
@@ -108,7 +108,7 @@ pub(super) fn group(mut failures: Vec<&FailedRun>) -> Vec<Vec<&FailedRun>> {
     let mut keys = BTreeMap::new();
     let mut groups: Vec<(GroupKey, Vec<&FailedRun>)> = Vec::new();
     for failure in failures {
-        let key = keys.entry(&failure.symptom).or_insert_with(|| GroupKey::of(&failure.done.result));
+        let key = keys.entry(&failure.symptom).or_insert_with(|| GroupKey::from_result(&failure.done.result));
         match groups.iter_mut().find(|(other, _)| other == key) {
             Some((_, members)) => members.push(failure),
             None => groups.push((key.clone(), vec![failure])),
