@@ -304,7 +304,7 @@ fn the_suggested_entry_names_the_machine_and_a_choice_that_has_a_safe_value() {
     let plan = |seed: &u64| folder.line(&format!("plan system.toml --seed {seed}")).text;
     let suits = |plan: String| plan.contains("BUG = 'loses'") && plan.contains("node = \"db\"");
     let seed = (1..20).find(|seed| suits(plan(seed))).expect("each value gets its turn");
-    let fuzz = format!("fuzz system.toml --seeds {seed}..{seed} --shrink-seconds 900 --new-build");
+    let fuzz = format!("fuzz system.toml --seeds {seed}..{seed} --shrink-seconds 900 --new-build -v");
     let entry = "\"acknowledged/lost-write when caused by kill of db, BUG = loses\"";
     expect(folder.run(&fuzz.split(' ').collect::<Vec<_>>()), 1, &[Prints(entry)]);
     let known = |entry: &str| text.replace("[run]", &format!("[run]\nknown = [{entry}]"));
