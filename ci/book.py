@@ -23,8 +23,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 SUMMARY = DOCS / "SUMMARY.md"
-# These pages only point to their successors, so that old links keep working. The book never had them.
-MOVED = [DOCS / name for name in ("compose-rules.md", "operator-rules.md", "system-rules.md")]
+# These pages only point to their successors, so that old links keep working. They are not chapters.
+MOVED = [DOCS / name for name in ("compose-rules.md", "operator-rules.md", "speed.md", "system-rules.md")]
 NO_MDBOOK = 3
 
 FENCE = r"^ *```.*?^ *```$"
