@@ -1,5 +1,7 @@
 //! Cuts a failing plan down to one suspected fault, and builds the variants that test whether that fault matters.
 
+use std::collections::BTreeSet;
+
 use harness::{
     Plan,
     plan::{Nanos, On, Step, When},
@@ -128,8 +130,14 @@ impl Cut {
 
     /// Whether the cut has a fault besides the suspected one. Admin commands and upgrades do not count.
     pub fn has_other_faults(&self) -> bool {
+        !self.other_faults().is_empty()
+    }
+
+    /// Returns the kinds of faults that the cut has besides the suspected one.
+    pub fn other_faults(&self) -> BTreeSet<&'static str> {
         let is_fault = |kind: StepKind| !kind.is_passive() && !matches!(kind, StepKind::Admin | StepKind::Upgrade);
-        self.without_suspect().steps.iter().any(|step| is_fault(step.action.step_kind()))
+        let kinds = self.without_suspect().steps.into_iter().map(|step| step.action.step_kind());
+        kinds.filter(|kind| is_fault(*kind)).map(StepKind::as_str).collect()
     }
 }
 

@@ -104,6 +104,20 @@ fn one_fingerprint_with_two_causes_is_two_entries_with_cut_plans() {
 }
 
 #[test]
+fn without_a_named_file_the_guess_prefers_a_fault_after_the_last_check() {
+    let system = format!(
+        "[node.db]\ncommand = '''[ -e lock ] && exit 1; (sleep 4; : >lock) &\n\
+         (while sleep 0.2; do echo 1 >a.inf; done) & exec /here/keeper serve log'''\n{}",
+        crate::folder::CLIENT
+    );
+    let later = "{ at = '3s', do = 'check' }, \
+        { after = 2, on = { fact = 'file-created', path = 'lock' }, within = '5s', do = 'kill', node = 'db' }";
+    let folder = Folder::new("");
+    folder.write_plan(&system, &format!("{}, {later}", kill_at("a.inf")));
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("less likely, step 1"), Prints("`lock` is created")]);
+}
+
+#[test]
 fn run_lists_each_cause_once() {
     let folder = Folder::new(&format!("{REWRITES}faults = ['kill']")).explaining();
     let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..8"]);

@@ -64,6 +64,8 @@ struct Clues {
     is_first_since_check: bool,
     /// The fault hit the machine on which the failure was detected.
     is_on_failed_node: bool,
+    /// No `check` succeeded after the fault.
+    is_unchecked: bool,
     /// The fault did more than to interrupt the server.
     has_damaged_file: bool,
     /// A power loss took away a whole file.
@@ -190,13 +192,15 @@ fn find_damages<'f>(core: &Core<'_>, faults: &'f [Fault], warnings: &[Warning<'_
 fn add_file_clues(core: &Core<'_>, damages: &mut [Damage<'_>]) {
     let paths = damages.iter().flat_map(|damage| &damage.files).map(|file| &file.path);
     let directories: BTreeSet<String> = paths.filter_map(|path| Some(path.rsplit_once('/')?.0.to_owned())).collect();
-    for Damage { files, clues, warning, .. } in damages.iter_mut() {
+    let last_check = core.journal.entries().iter().rfind(|entry| matches!(entry.body, Body::Node(Fact::Checked {})));
+    for Damage { fault, files, clues, warning, .. } in damages.iter_mut() {
+        clues.is_unchecked = last_check.is_none_or(|check| fault.at_ns >= check.at_ns);
         clues.is_named_by_warning = warning.is_some();
         clues.has_damaged_file = files.iter().any(AffectedFile::is_damaged);
         clues.has_lost_file = files.iter().any(AffectedFile::is_gone);
         clues.has_regular_file = files.iter().any(|file| !directories.contains(&file.path));
     }
-    if let Some(check) = core.journal.entries().iter().rfind(|entry| matches!(entry.body, Body::Node(Fact::Checked {})))
+    if let Some(check) = last_check
         && let Some(first) = damages.iter_mut().find(|it| it.warning.is_some() && it.fault.at_ns >= check.at_ns)
     {
         first.clues.is_first_since_check = true;

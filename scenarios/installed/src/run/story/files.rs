@@ -142,7 +142,9 @@ impl AffectedFile {
             Effect::Lost(FileLoss::Removal) => format!("the removal of `{path}` is undone"),
             Effect::Lost(FileLoss::Rename { from }) => format!("the rename of `{from}` to `{path}` is undone"),
             Effect::Lost(FileLoss::Tail { kept, length }) => format!("`{path}` keeps {kept} of {length} bytes"),
-            Effect::Lost(FileLoss::Writes) => format!("`{path}` loses unsynced writes"),
+            Effect::Lost(FileLoss::Writes) => {
+                format!("`{path}` loses unsynced writes, which leaves old bytes or zeros")
+            }
             Effect::FailedCall(call) => format!("`{call}` of `{path}` fails"),
             Effect::Corrupted(offset) => format!("`{path}` is corrupted at byte {offset}"),
             Effect::StoppedBefore(call) => format!("it comes just before `{call}` of `{path}`"),

@@ -43,6 +43,7 @@ const GUESSES_MAX: usize = 2;
 /// Searches for the fault that causes the failure in `result`, and passes each extra run to `run`.
 pub fn find(original: &AnyPlan, result: &RunResult, search: Search, run: RunVariant<'_>) -> Diagnosis {
     let plan = original.typed();
+    let original_steps = plan.steps.len();
     // If a `sweep` step found the failure, the result comes from a plan with a single power loss instead.
     let plan = sweeps::with_single_power_loss(&plan, result).unwrap_or(plan);
     let faults = InjectedFaults::new(&plan, result);
@@ -67,6 +68,9 @@ pub fn find(original: &AnyPlan, result: &RunResult, search: Search, run: RunVari
     {
         diagnosis.cut = other.cut;
         diagnosis.lines.extend(other.lines);
+    }
+    if diagnosis.guilty.as_ref().is_some_and(|guilty| guilty.step >= original_steps) {
+        diagnosis.lines.push(format!("the steps after step {original_steps} repeat the power loss of the sweep"));
     }
     let mask = Mask::for_system(&plan.setup);
     for line in diagnosis.guilty.iter_mut().flat_map(|guilty| &mut guilty.lines).chain(&mut diagnosis.lines) {
@@ -313,7 +317,7 @@ impl<'a> Experiments<'a, '_> {
             format!("the run passes without {steps}")
         };
         if cut.has_other_faults() {
-            line += "; it may also need its other faults";
+            line += &format!("; it may also need its other faults ({})", Vec::from_iter(cut.other_faults()).join(", "));
         }
         let mut lines = vec![line];
         if !self.fails_alike(failed) {
@@ -326,7 +330,8 @@ impl<'a> Experiments<'a, '_> {
     fn describe_guilty(&self, index: usize, damage: Option<&FileDamage>, revealing: Option<usize>) -> GuiltyStep {
         let first_step = |index| self.faults.steps(index).next().map_or(0, |timing| timing.position);
         let mut lines = damage.map(|damage| damage.lines.clone()).unwrap_or_default();
-        for (fault, remark) in [(Some(index), ""), (revealing, "  <- only reveals the damage")] {
+        let simultaneous = if damage.is_some() { "  <- at the same time, and perhaps harmless" } else { "" };
+        for (fault, remark) in [(Some(index), simultaneous), (revealing, "  <- only reveals the damage")] {
             for timing in fault.into_iter().flat_map(|fault| self.faults.steps(fault)) {
                 if damage.is_none_or(|damage| damage.step != timing.position) {
                     let millis = timing.at_ns / 1_000_000;

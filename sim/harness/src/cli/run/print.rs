@@ -176,7 +176,12 @@ fn closing_line(FailedRun { plan, done, files, .. }: &FailedRun, count: usize) -
         Err(_) => "not saved".to_owned(),
     };
     let label = cause::add_to_label(label, done.result.confirmed_cause());
-    brief::failure_line(verdict.class, &label, &counted(count as u64, "run"), &next)
+    let mut frequency = counted(count as u64, "run");
+    // Without a file or a function, only the fingerprint connects these runs.
+    if count > 1 && done.result.story.is_some() && done.result.confirmed_cause().is_none() {
+        frequency += ", whose causes may differ";
+    }
+    brief::failure_line(verdict.class, &label, &frequency, &next)
 }
 
 /// Returns the lines that count the runs of a group, and list the fingerprints that differ from that of its first run.
