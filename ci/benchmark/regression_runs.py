@@ -67,6 +67,7 @@ class Project:
         search = self.reenact("run", arguments, (VIOLATION,), SEARCH_CPU_SECONDS, self.finder)
         if search.status is None:
             raise TrialError(f"`run` did not finish within {SEARCH_CPU_SECONDS} CPU seconds")
+        # If `run` also saves a shortened plan, that one is newer, and it is the one that `run` says to shrink.
         shutil.copy(max(self.directory.glob("target/reenact/*.toml"), key=os.path.getmtime), self.failure)
 
     def shrink(self) -> None:
