@@ -37,7 +37,7 @@ pub mod operator;
 pub mod paths;
 pub mod project_files;
 mod read;
-mod repin;
+pub mod repin;
 pub mod secrets;
 pub mod settings;
 mod setup;

@@ -23,7 +23,7 @@ use std::{marker::PhantomData, time::Duration};
 pub(crate) use self::systems::Systems;
 #[doc(hidden)]
 pub use self::{
-    backend::{AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search},
+    backend::{AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan},
     plan::{AnyPlan, AnyUnplanned, PlanningResult},
 };
 use self::{released::ReleasedBackend, typed::TypedOperations};

@@ -59,6 +59,7 @@ mod plan;
 pub mod provisional;
 mod reference;
 mod regression_plan;
+mod regression_test;
 mod replay;
 mod report;
 mod run;

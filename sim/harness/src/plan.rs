@@ -14,7 +14,7 @@
 //! | `quantity` | times, sizes and ratios |
 //! | `vocabulary` | the names that a plan may use |
 //! | `field`, `parse`, `print`, `error`, `spaces` | the text format |
-//! | `recorded`, `recorded_failure`, `needs`, `files` | the `[recorded]` table and its subtables |
+//! | `recorded`, `recorded_failure`, `needs`, `measured`, `files` | the `[recorded]` table and its subtables |
 //! | `review` | mistakes and hints that the parser does not report |
 //! | `old_names` | support for the names that earlier releases used |
 
@@ -25,6 +25,7 @@ pub(crate) mod file_times;
 pub(crate) mod files;
 mod kernel;
 pub mod knobs;
+pub(crate) mod measured;
 pub mod name;
 mod needs;
 mod old_names;

@@ -223,12 +223,14 @@ impl RunResult {
     }
 
     /// Returns the step that experiments confirmed as the failure's cause.
-    pub(crate) fn guilty_step(&self) -> Option<&GuiltyStep> {
+    #[doc(hidden)]
+    pub fn guilty_step(&self) -> Option<&GuiltyStep> {
         self.story.as_ref()?.guilty.as_ref()
     }
 
     /// Returns the fault and the file or function that experiments confirmed as the failure's cause.
-    pub(crate) fn confirmed_cause(&self) -> Option<&Cause> {
+    #[doc(hidden)]
+    pub fn confirmed_cause(&self) -> Option<&Cause> {
         self.guilty_step()?.cause.as_ref()
     }
 

@@ -214,6 +214,9 @@ pub fn host_path(system: &SystemFile, name: &str) -> PathBuf {
     {
         return home.join(relative);
     }
+    if let Ok(relative) = name.strip_prefix(Path::new(HERE).join(project_files::OUTPUT_DIRECTORY)) {
+        return project_files::target_directory(&system.text, Path::new(&system.directory)).join(relative);
+    }
     match name.strip_prefix(HERE) {
         Ok(relative) => Path::new(&system.directory).join(relative),
         Err(_) => name.to_owned(),

@@ -78,9 +78,29 @@ pub fn visible_entries(system_text: &str, directory: &Path) -> Vec<PathBuf> {
     let output = directory.join(OUTPUT_DIRECTORY);
     let mut visible: Vec<PathBuf> =
         entries(directory).filter(|path| *path != output).filter(is_visible).take(ENTRIES_MAX).collect();
-    visible.push(output);
-    visible.sort();
+    visible.push(target_directory(system_text, directory));
+    visible.sort_by(|one, other| one.file_name().cmp(&other.file_name()));
     visible
+}
+
+/// Returns the host directory that programs see as `/here/target`.
+///
+/// That is the `target` beside the system file, unless the file names something like `/here/target/debug` that only a
+/// Cargo project around it has. The directory is mounted, not copied, and plans hash only the files that a run used.
+pub fn target_directory(system_text: &str, directory: &Path) -> PathBuf {
+    let prefix = format!("{}/{OUTPUT_DIRECTORY}/", machine::HERE);
+    let ends_name = |c: char| !c.is_alphanumeric() && !"-_.".contains(c);
+    let mentioned: Vec<&str> =
+        system_text.split(&prefix).skip(1).filter_map(|rest| rest.split(ends_name).next()).collect();
+    let has_mentioned = |target: &PathBuf| mentioned.iter().any(|name| target.join(name).exists());
+
+    let own = directory.join(OUTPUT_DIRECTORY);
+    if mentioned.is_empty() || has_mentioned(&own) {
+        return own;
+    }
+    let Ok(directory) = directory.canonicalize() else { return own };
+    let projects = directory.ancestors().filter(|ancestor| ancestor.join("Cargo.toml").is_file());
+    projects.map(|project| project.join(OUTPUT_DIRECTORY)).find(has_mentioned).unwrap_or(own)
 }
 
 /// Returns the entries of `directory` as the parent command saw them at its start, if it passed a listing of that

@@ -9,7 +9,7 @@ use harness::plan::{Fields, field::quoted};
 use images::Store;
 
 use super::{
-    SystemError, SystemFile, paths,
+    SystemError, SystemFile, flat, paths,
     read::{parse_toml, table_entries},
 };
 
@@ -64,6 +64,42 @@ pub fn to_current(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Pat
         return paths::append_table(&system, path, upgrade);
     }
     Ok(system)
+}
+
+/// Returns `current` with the `time` and `recovery` of a plan's `saved` system file, and a sentence for each of them
+/// that differed. The plan's steps and its failure rate are valid only for those.
+pub fn with_timing_of(current: &SystemFile, saved: &SystemFile) -> (SystemFile, Vec<String>) {
+    let mut system = current.clone();
+    let mut sentences = Vec::new();
+    for (key, now, wanted) in
+        [("time", current.limits.time, saved.limits.time), ("recovery", current.limits.recovery, saved.limits.recovery)]
+    {
+        if now != wanted
+            && let Some(edited) = with_run_key(&system, key, &wanted.to_string())
+        {
+            system = edited;
+            sentences.push(format!("the plan keeps its own `run.{key}` of {wanted}"));
+        }
+    }
+    (system, sentences)
+}
+
+/// Returns a copy of the system file in which `[run]` sets `key`. Returns `None` if the table is written in a way that
+/// this cannot extend. The key then counts as a changed setting.
+fn with_run_key(system: &SystemFile, key: &str, value: &str) -> Option<SystemFile> {
+    let parse = |text: &String| SystemFile::parse(text, &system.directory).ok();
+    let mut text = system.text.clone();
+    if replace_value(&mut text, "run", key, value) {
+        return parse(&text);
+    }
+    let entry = format!("{key} = {}", quoted(value));
+    let edits = [
+        format!("{text}\n[run]\n{entry}\n"),
+        format!("run.{entry}\n{text}"),
+        format!("\n{text}").replacen("\n[run]", &format!("\n[run]\n{entry}"), 1),
+        text.replacen("run = {", &format!("run = {{ {entry},"), 1),
+    ];
+    edits.iter().filter_map(parse).find(|edited| flat::flatten(&edited.text).contains_key(&format!("run.{key}")))
 }
 
 /// Sets `key` in the top-level table `table` to the string `value`, by editing the TOML `text` in place. Returns false,

@@ -4,13 +4,14 @@
 //! module that does the work. The trait documents what the methods mean.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use harness::{
     GenerateOptions, Plan, RunOptions,
-    any::{AnyPlan, AnyPlanner, AnySystem, Backend, Depth, Diagnosis, RunVariant, Search},
+    any::{AnyPlan, AnyPlanner, AnySystem, Backend, Depth, Diagnosis, RunVariant, Search, StrongerPlan},
     cli::input::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, RecordedFailure},
@@ -24,13 +25,13 @@ use harness::{
 use super::{
     explain::{self, cause, script},
     known,
-    regression::{needs, rebase, settings},
+    regression::{needs, rebase, settings, stronger, variables},
     shrink::{self, anchors, delays, rounds},
 };
 use crate::{
     run::{self, jump_counter, summary, used},
     search::Planner,
-    spec::{Installed, SystemFile, project_files, settings::SearchPart, terms},
+    spec::{Installed, SystemFile, project_files, repin, settings::SearchPart, terms},
 };
 
 /// Returns the parsed system file inside a type-erased plan. The harness calls that part of a plan its *setup*.
@@ -150,8 +151,24 @@ impl Backend for Installed {
         needs::add_failure_needs(&plan.typed(), failure, evidence, needs);
     }
 
-    fn add_test_case_needs(&self, result: &RunResult, needs: &mut Needs) {
+    fn add_test_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &mut Needs) {
         needs::add_test_case_needs(result, needs);
+        needs.had.extend(variables::needs(system_file(plan), result));
+    }
+
+    fn with_timing_of(&self, setup: &AnyPlan, plan: &AnyPlan) -> (AnyPlan, Vec<String>) {
+        let (system, kept) = repin::with_timing_of(system_file(setup), system_file(plan));
+        (setup.erase_plan(Plan::<Self> { setup: system, ..setup.typed() }), kept)
+    }
+
+    fn stronger_plans(&self, plan: &AnyPlan, result: &RunResult) -> Vec<StrongerPlan> {
+        let variants = stronger::variants(&plan.typed(), result).into_iter();
+        variants.map(|(variant, round)| StrongerPlan { plan: plan.erase_plan(variant), round: Some(round) }).collect()
+    }
+
+    fn with_replaced_event(&self, plan: &AnyPlan, missed: &BTreeSet<usize>) -> Option<(String, AnyPlan)> {
+        let (description, variant) = stronger::with_replaced_event(&plan.typed(), missed)?;
+        Some((description, plan.erase_plan(variant)))
     }
 
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term> {

@@ -8,7 +8,11 @@
 //! | `rebase` | applies a saved plan to the current system file |
 //! | `needs` | records the conditions of a failure, and checks that a later run met them |
 //! | `settings` | decides which changes to the system file may hide the failure |
+//! | `variables` | finds the inherited variables that a failing test reads |
+//! | `stronger` | proposes variants of a plan that fail with more seeds |
 
 pub mod needs;
 pub mod rebase;
 pub mod settings;
+pub mod stronger;
+pub mod variables;

@@ -55,6 +55,7 @@ mod progress;
 mod promises;
 mod python;
 mod races;
+mod rates;
 mod reports;
 mod runners;
 mod sdk;

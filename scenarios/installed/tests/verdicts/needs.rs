@@ -49,13 +49,12 @@ fn a_regression_test_runs_the_seed_of_its_failure() {
 }
 
 #[test]
-fn a_pass_proves_nothing_with_less_time_another_choice_or_a_new_excuse() {
+fn a_pass_proves_nothing_with_another_choice_or_a_new_excuse() {
     let system = format!("{SERVER}[choices]\nMODE = ['fast']\n");
     let once = format!("[ $MODE = safe ] || ! mkdir again || {{ {ENDS}; }}");
     let folder = with_failure(&system, &once, 1);
     let confirm = format!("confirm {} --system system.toml --runs 7", kept_plan(&folder));
     for (from, to, lack) in [
-        ("'2s'", "'1ms'", All(&[Class("unarmed"), Says(wording::NO_EFFECTIVE_FAULT)])),
         ("['fast']", "['safe']", Lacked(&["choice", "MODE"])),
         ("[run]", "restart = 'always'\n[run]", All(&[Doubt("hidden"), Excuse(&["restart", "db"])])),
     ] {
@@ -63,7 +62,8 @@ fn a_pass_proves_nothing_with_less_time_another_choice_or_a_new_excuse() {
         expect(folder.line("replay target/kept --system system.toml"), 3, &[lack]);
         expect(folder.line(&confirm), 3, &[lack]);
     }
-    folder.write("system.toml", &system.replace("['fast']", "[\"safe\", \"fast\"] # Modes"));
+    folder.write("system.toml", &system.replace("['fast']", "[\"safe\", \"fast\"] # Modes").replace("'2s'", "'1ms'"));
+    // The plan keeps its own choice and its own time.
     expect(folder.line("replay target/kept --system system.toml"), 1, &[Quotes("cannot recover")]);
 }
 
@@ -178,7 +178,7 @@ fn a_fix_that_makes_a_bug_rarer_is_not_confirmed() {
     let folder = with_failure(&system, &format!("/here/keeper one-in $RATE && {{ {ENDS}; }}"), 1);
     let confirm = format!("confirm {} --system system.toml", kept_plan(&folder));
     folder.write("system.toml", &system.replace("RATE=1", "RATE=100"));
-    expect(folder.line(&confirm), 1, &[Is("/answer", "not-fixed")]);
+    expect(folder.line(&format!("{confirm} --runs 200")), 1, &[Is("/answer", "not-fixed")]);
     folder
         .write("system.toml", &system.replace("RATE=1", "RATE=0").replace("exec", "mkdir two || kill -SEGV $$; exec"));
     expect(folder.line(&confirm), 1, &[Is("/answer", "other-failure")]);

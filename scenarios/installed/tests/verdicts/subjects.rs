@@ -73,14 +73,13 @@ fn a_changed_setting_proves_nothing_unless_it_is_harmless() {
     for (from, to, key) in [
         ("2028-02-29", "2028-03-05", "run.date"),
         ("date = 2028-02-29", "", "run.date"),
-        ("'2s'", "'9s'", "run.recovery"),
         ("'sh dump'", "'sh ./dump'", "invariant.state.command"),
         ("'sh apply'", "'sh apply'\ntimeout = '1m'", "workload.operations.timeout"),
     ] {
         expect(replay(SYSTEM.replace(from, to)), 3, &[Lacked(&["setting", key])]);
     }
     let more = "[invariant.other]\ncommand = 'true'\n[admin.compact]\ncommand = './keeper compact db'\n[run]";
-    for (from, to) in [("'2s'", "'1s'"), ("['kill']", "['kill', 'pause']"), ("exec ", "nice "), ("[run]", more)] {
+    for (from, to) in [("'2s'", "'9s'"), ("['kill']", "['kill', 'pause']"), ("exec ", "nice "), ("[run]", more)] {
         expect(replay(SYSTEM.replace(from, to)), 0, &[]);
     }
 }

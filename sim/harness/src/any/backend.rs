@@ -5,6 +5,7 @@
 //! here, so that the released traits do not grow.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -135,14 +136,32 @@ pub trait Backend: Sync {
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
 
     /// After a failure of the user's own test suite, adds test cases to `needs`, the conditions that a later pass must
-    /// meet. The later run must then really pass those cases, rather than skip them.
-    fn add_test_case_needs(&self, _result: &RunResult, _needs: &mut Needs) {}
+    /// meet. The later run must then really pass those cases, rather than skip them. It also adds the variables that the
+    /// test reads.
+    fn add_test_needs(&self, _plan: &AnyPlan, _result: &RunResult, _needs: &mut Needs) {}
 
     /// Returns the conditions of a saved plan's original failure (`needs.had`), such as its workload, that the run with
     /// `result` did not meet. If there are any, a pass does not show that the bug is fixed.
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term>;
 
-    /// Returns the plan that `confirm` runs to try another seed. A system may vary more than the seed, such as delays.
+    /// Returns `setup` with the timing settings of the saved `plan`, and a sentence for each one that differed.
+    fn with_timing_of(&self, setup: &AnyPlan, _plan: &AnyPlan) -> (AnyPlan, Vec<String>) {
+        (setup.clone(), Vec::new())
+    }
+
+    /// Returns variants of a failing plan that may show its bug with more seeds, the most promising first. They differ
+    /// from it only in their knobs and steps.
+    fn stronger_plans(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<StrongerPlan> {
+        Vec::new()
+    }
+
+    /// Returns a variant in which the `missed` steps, numbered from 1, wait for an event that a fix may have put in the
+    /// place of theirs. It comes with a description of that event.
+    fn with_replaced_event(&self, _plan: &AnyPlan, _missed: &BTreeSet<usize>) -> Option<(String, AnyPlan)> {
+        None
+    }
+
+    /// Returns the plan that a regression test runs for another seed. A system may vary more, such as delays.
     fn with_other_seed(&self, plan: &AnyPlan, seed: u64) -> AnyPlan {
         AnyPlan { seed, ..plan.clone() }
     }
@@ -255,6 +274,15 @@ pub type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> PlanningResult 
 /// Runs a variant of a failing plan, and collects its story if the flag is set. Returns `None` if the command is
 /// interrupted or out of time.
 pub type RunVariant<'a> = &'a mut dyn FnMut(&AnyPlan, bool) -> Option<RunResult>;
+
+/// A variant of a failing plan that may be a better regression test.
+#[derive(Clone)]
+pub struct StrongerPlan {
+    /// The variant.
+    pub plan: AnyPlan,
+    /// The number of steps in a round, if the variant repeats its steps.
+    pub round: Option<usize>,
+}
 
 /// How far [`Backend::find_cause`] goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

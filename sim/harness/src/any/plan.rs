@@ -11,7 +11,7 @@ use crate::{
     failure::FailureDetails,
     plan::{
         Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, file_times::FileTimes, files::UsedFiles,
-        written::WrittenBytes,
+        measured::MeasuredTest, written::WrittenBytes,
     },
     result::RunResult,
     system::{KnownEntry, PlannerWithEvidence, Setup as _, System},
@@ -48,6 +48,8 @@ pub struct AnyPlan {
     /// The `[recorded.needs]` table: the conditions of the recorded failure, which a later pass must meet to count.
     /// Hand-written plans and those from releases up to 0.4.0 have no such table, so parsing may infer the conditions.
     pub(crate) needs: Option<Arc<Needs>>,
+    /// The `[recorded.test]` table: the regression test and its failure rate. `None` if the plan was edited since.
+    pub(crate) measured: Option<Arc<MeasuredTest>>,
     /// The typed plan, with its setup, settings and steps.
     pub(crate) body: Arc<PlanBody>,
     /// Whether this is the plan of a failed recording run (a run that finds places to inject faults). Such a plan is
@@ -108,6 +110,7 @@ impl AnyPlan {
             written: None,
             failure_details: None,
             needs: None,
+            measured: None,
             body: Arc::new(PlanBody {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
@@ -170,6 +173,8 @@ impl AnyPlan {
             self.file_times = Arc::new(FileTimes::from_plan_text(text)?);
             self.written = WrittenBytes::from_plan_text(text)?.map(Arc::new);
             needs = Needs::from_plan_text(text)?;
+            let is_current = |test: &MeasuredTest| test.hash == self.hash_of(test) && self.plan_of(test).is_some();
+            self.measured = MeasuredTest::from_plan_text(text)?.filter(is_current).map(Arc::new);
         }
 
         // Without a `[recorded.needs]` table, assume that a shrunk or hand-written plan needs all of its steps.
@@ -178,6 +183,34 @@ impl AnyPlan {
             needs = Some(self.build_needs(all_steps, &self.recorded_failure(), &Evidence::default()));
         }
         Ok(Self { needs: needs.map(Arc::new), ..self })
+    }
+
+    /// Returns the saved plan with the knobs, steps and needs of its measured regression test, if it has one.
+    pub(crate) fn regression_test(&self) -> Self {
+        let Some(test) = &self.measured else { return self.clone() };
+        let plan = self.plan_of(test).expect("the test has run, or was parsed with the plan");
+        let needs = Needs { steps: test.needs.clone(), round: test.round, ..self.recorded_needs() };
+        Self { body: plan.body, needs: Some(Arc::new(needs)), ..self.clone() }
+    }
+
+    /// Returns the plan that `test` runs, or `None` if its steps do not suit this plan.
+    fn plan_of(&self, test: &MeasuredTest) -> Option<Self> {
+        let Some(stronger) = &test.stronger else { return Some(self.clone()) };
+        self.system.typed.parse(self.system, &(self.system.typed.head_text(self) + stronger)).ok()
+    }
+
+    /// Prints only the plan's knobs, triggers and steps.
+    pub(crate) fn knobs_and_steps(&self) -> String {
+        Self { recorded: None, ..self.clone() }.to_string().split_off(self.system.typed.head_text(self).len())
+    }
+
+    /// Appends `test` to this plan's saved text, with a hash that ties it to the plan.
+    pub(crate) fn write_test(&self, test: &MeasuredTest, out: &mut String) {
+        MeasuredTest { hash: self.hash_of(test), ..test.clone() }.write(out);
+    }
+
+    fn hash_of(&self, test: &MeasuredTest) -> String {
+        test.hash_with(&Self { recorded: None, ..self.clone() }.to_string())
     }
 
     /// Guesses from the plan's source text whether `shrink` or a person produced it, in which case every step is there
@@ -212,7 +245,7 @@ impl AnyPlan {
         let failure =
             RecordedFailure { verdict: Recorded::of(&result.verdict, ""), about: result.failure_details().cloned() };
         let mut needs = self.build_needs(steps, &failure, evidence);
-        self.system.backend.add_test_case_needs(result, &mut needs);
+        self.system.backend.add_test_needs(self, result, &mut needs);
         needs
     }
 

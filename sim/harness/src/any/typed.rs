@@ -12,7 +12,7 @@ use crate::{
         defects::{Ended, Mutations, Tried},
     },
     event::{Event, Header, readable},
-    plan::{Place, Plan, PlanError, Remark},
+    plan::{Knobs, Place, Plan, PlanError, Remark},
     registry::{self, List},
     renamed::Renamed,
     run::LeftOut,
@@ -36,6 +36,8 @@ pub(crate) trait TypedOperations: Sync {
     fn review(&self, plan: &AnyPlan, text: &str) -> Result<Vec<Remark>, PlanError>;
     /// Maps an old name or an alias of a kind of step to its current name. Returns any other name unchanged.
     fn current_step_name<'a>(&self, name: &'a str) -> &'a str;
+    /// Prints the part of a plan that comes before its knobs and steps.
+    fn head_text(&self, plan: &AnyPlan) -> String;
     /// Prints a plan as TOML.
     fn plan_text(&self, plan: &AnyPlan) -> String;
     /// Prints each step of a plan as it appears in the plan file.
@@ -131,6 +133,12 @@ impl<S: System> TypedOperations for PhantomData<S> {
 
     fn current_step_name<'a>(&self, name: &'a str) -> &'a str {
         Plan::<S>::step_name(name)
+    }
+
+    fn head_text(&self, plan: &AnyPlan) -> String {
+        let plan = plan.typed::<S>();
+        let knobs = Knobs::default().with_kernel(plan.knobs.kernel());
+        Plan { knobs, trigger: Vec::new(), steps: Vec::new(), recorded: None, ..plan }.to_string()
     }
 
     fn plan_text(&self, plan: &AnyPlan) -> String {

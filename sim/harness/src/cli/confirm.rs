@@ -1,9 +1,11 @@
 //! The `confirm` command: decides whether a plan's failure is fixed, and with what confidence.
 //!
-//! A fix changes the timing, so a single pass proves little. The command first measures the failure rate: it runs the
-//! plan's steps with other seeds on the old build, until [`OLD_FAILURES_WANTED`] of them fail. The new build then gets
-//! all seeds and the remaining time, because a wrong fix often only makes the bug rarer. The plan's own seed was
-//! selected because it fails, so it is left out of the statistics.
+//! A fix changes the timing, so a single pass proves little. The command needs the failure rate of the
+//! plan's regression test: the recorded one, or else one that it measures on the old build. That rate alone sets the
+//! number of passes at which the new build stops, so stopping there keeps the statistics valid. Seeds that are known to
+//! have failed run first, and are left out of the statistics.
+
+mod old_build;
 
 use std::{
     collections::BTreeMap,
@@ -14,6 +16,7 @@ use std::{
 
 use serde_json::{Value, json};
 
+use self::old_build::{OldBuild, old_build};
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
@@ -29,10 +32,12 @@ use crate::{
         exit,
         fix_confidence::{self, Sightings},
         input::{self, Refused},
-        output::{self, any_failure, counted, progress, text::inline},
-        regression_plan::{RegressionPlan, may_hide_failure},
+        output::{self, any_failure, counted, text::inline},
+        regression_plan::{RETRY_SEEDS, RegressionPlan, may_hide_failure},
+        regression_test::{
+            MISS_CHANCE, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup, measure, run_in_order, stop_if,
+        },
         run::PoolArgs,
-        worker::Job,
     },
     evidence::Row,
     plan::{Nanos, Recorded},
@@ -43,6 +48,15 @@ use crate::{
 /// many seeds as the old one ran, the chance that it does so without a fix falls to
 /// [`fix_confidence::FIXED_THRESHOLD`].
 const OLD_FAILURES_WANTED: u64 = 7;
+
+/// The maximum number of seeds for each build without `--runs`.
+const RUNS_DEFAULT: usize = 200;
+
+/// The new build stops early only after this many passes, because a wrong fix often just makes the bug rarer.
+const CLEAR_PASSES_MIN: u64 = 20;
+
+/// The new build stops early only if the bug would have shown, except with this probability.
+const CLEAR_MISS_CHANCE: f64 = 0.001;
 
 /// The maximum number of seeds that the new build runs when no fix can be confirmed anyway, because there is no old
 /// build or it never reproduces the failure.
@@ -59,10 +73,11 @@ const FIXED_CAVEAT: &str =
 
 /// The text below the options in `confirm --help`: how the two builds are chosen, and the exit statuses.
 const AFTER_HELP: &str = "\
-The old build is the one that the plan pins: its images, its system file and its release directories. The new build has
-the present images, or what --system and --path name. If a program or a script was replaced, --old names the earlier one.
+The new build has the present files and images, or what --system and --path name. A shrunk plan records how often the
+old build fails. Otherwise, that rate is measured on --old, or on the images, system file and releases that the plan
+pins, and is added to the plan.
 
-The old build runs until seven seeds fail. The new one then gets all of --runs and the rest of --budget.
+The command stops when the answer is clear. With --runs, the new build runs all seeds, to find a bug that became rarer.
 
 Exit status:
   0    fixed: no seed fails on the new build, and the chance of that without a fix is at most 1 in 128
@@ -83,9 +98,9 @@ pub struct Args {
     old: Option<PathBuf>,
     #[command(flatten)]
     build: CurrentBuildArgs,
-    /// Maximum number of seeds for each build
-    #[arg(long, value_name = "N", default_value_t = 200)]
-    runs: usize,
+    /// Maximum number of seeds for each build [default: 200]
+    #[arg(long, value_name = "N")]
+    runs: Option<usize>,
     /// Wall-clock time limit for the whole command
     #[arg(long, value_name = "TIME", default_value = "20m", value_parser = |text: &str| text.parse::<Nanos>())]
     budget: Nanos,
@@ -99,19 +114,10 @@ pub struct Args {
     pool: PoolArgs,
 }
 
-/// The old (buggy) or the new (fixed) build, with what is needed to run the failing plan on it.
-struct Build {
-    /// "old" or "new", for the progress bar.
-    name: &'static str,
-    /// The failing plan, with this build's system file, images and release directories.
-    plan: AnyPlan,
-    pool: Pool,
-}
-
 /// Runs the `confirm` command: runs the plan on both builds, prints the conclusion, and returns the exit status.
 pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let began = Instant::now();
-    let plan = input::any_plan_file(systems, &args.file)?;
+    let mut plan = input::any_plan_file(systems, &args.file)?;
     let recorded = plan.recorded.clone().filter(|recorded| recorded.class.is_violation()).ok_or_else(|| {
         Refused(format!("{} has no recorded failure; name a plan of `run`, `fuzz` or `shrink`", args.file.display()))
     })?;
@@ -123,23 +129,39 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
         ..args.pool.confirming_pool(plan.system)
     };
     let regression = args.build.apply_to(systems, &plan)?;
-    let new = Build { name: "new", pool: pool.with_directory_listing(&regression.plan), plan: regression.plan.clone() };
-    let old = old_build(&plan, &new, pool, args.old.as_deref())?;
+    let old = old_build(&plan, &regression.plan, pool, args.old.as_deref())?;
     args.build.hint_at_saved_settings(std::slice::from_ref(&regression));
     if !args.json {
         output::print(&regression.difference_lines());
     }
 
     interrupt::listen()?;
-    let results = run_builds(regression, plan.seed, old.as_ref(), &new, args.runs)?;
+    let pool = pool.with_directory_listing(&regression.plan);
+    let mut results = ConfirmResults::new(RegressionPlan { is_sampled: true, ..regression.clone() });
+    results.run_new_build(pool, &[plan.seed])?;
+    if !results.rules_out_fix() {
+        let mut is_rate_usable = args.old.is_none() && (old.is_some() || !plan.changed_files().is_empty());
+        if let Some(old) = old.as_ref().filter(|_| plan.measured.is_none() && measure::applies_to(&plan)) {
+            plan.measured = old.measure_and_record(&plan, &args)?.map(Into::into);
+            is_rate_usable = true;
+        }
+        let mut test = args.build.test_for(systems, &plan, &regression)?;
+        let note = if results.sightings.passes == 0 { test.follow_replaced_event(pool)? } else { None };
+        let baseline = match test.rate().filter(|rate| is_rate_usable && rate.failures > 0) {
+            Some(rate) => Baseline::Recorded(rate),
+            None => old.map_or(Baseline::Missing, |old| Baseline::Build(Box::new(old))),
+        };
+        results = run_test(&test, baseline, pool, args.runs)?;
+        results.caveats.extend(note);
+    }
 
-    let conclusion = results.conclusion(&recorded, old.is_some());
+    let conclusion = results.conclusion(&recorded);
     let is_interrupted = interrupt::happened() && results.failure.is_none();
     let status = if is_interrupted { exit::INTERRUPTED } else { conclusion.status() };
     if args.json {
         output::print(&format!("{}\n", results.as_json(conclusion, status, &args.out)?));
     } else if let Some(done) = &results.failure {
-        report_failure(&new.plan, done, &recorded, &args.out)?;
+        report_failure(&results, done, &recorded, &args.out)?;
     } else {
         output::print(&(results.uncounted_lines() + &results.conclusion_text(conclusion) + &results.caveats));
         if is_interrupted {
@@ -149,38 +171,54 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     Ok(status)
 }
 
-/// Runs the originally failing seed on the new build, then up to `seeds_max` other seeds on the old build and on the
-/// new one. Stops early if a run on the new build fails, or may have hidden the recorded failure.
-fn run_builds(
-    regression: RegressionPlan,
-    failing_seed: u64,
-    old: Option<&Build>,
-    new: &Build,
-    seeds_max: usize,
-) -> std::io::Result<ConfirmResults> {
-    let mut seeds: Vec<u64> = regression.other_seeds().take(seeds_max).collect();
+/// The source of the failure rate from before the fix.
+enum Baseline {
+    Recorded(Sightings),
+    Build(Box<OldBuild>),
+    /// There is no old build, and either the plan has no rate, or nothing has changed since it was measured.
+    Missing,
+}
 
-    let mut results = ConfirmResults::new(regression.clone());
-    new.run_seeds(&[failing_seed], &mut |done| results.add_new_run(done))?;
+/// Runs the regression test on the new build, and first on the old one if that is the `baseline`. `runs` is the value
+/// of `--runs`. Stops early if a run on the new build fails, or may have hidden the recorded failure.
+fn run_test(
+    test: &RegressionTest,
+    baseline: Baseline,
+    pool: Pool,
+    runs: Option<usize>,
+) -> std::io::Result<ConfirmResults> {
+    let mut seeds: Vec<u64> = test.fresh_seeds().take(runs.unwrap_or(RUNS_DEFAULT)).collect();
+    let mut results = ConfirmResults::new(test.regression.clone());
+    results.has_flaky_setup = test.has_flaky_setup();
+    results.has_baseline = !matches!(baseline, Baseline::Missing);
+    match baseline {
+        Baseline::Recorded(rate) => {
+            results.sightings = rate;
+            results.passes_min = rate.passes_needed(MISS_CHANCE);
+        }
+        Baseline::Build(old) => {
+            let plan = AnyPlan { measured: test.measured.clone(), ..old.plan.clone() }.regression_test();
+            let old_test = RegressionPlan { plan, ..test.regression.clone() };
+            run_in_order(&old_test, old.limited_pool(), &seeds, "on the old build", &mut |done| {
+                results.add_old_run(&old_test, done)
+            })?;
+        }
+        Baseline::Missing => {}
+    }
+
+    results.run_new_build(pool, &test.failed_seeds())?;
     if results.rules_out_fix() {
         return Ok(results);
     }
-
-    // The plan's own seed was selected because it failed, so its pass is not a random sample. Start counting again.
-    results = ConfirmResults::new(regression);
-    if let Some(old) = old {
-        // The new build needs at least as much time as the old one, so reserve 55% of the remaining time for it.
-        let deadline = old.pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) * 11 / 20);
-        let old =
-            Build { pool: Pool { deadline, confirm_failures: false, ..old.pool }, plan: old.plan.clone(), ..*old };
-        old.run_seeds(&seeds, &mut |done| results.add_old_run(&old.plan, done))?;
-    }
+    // Those seeds were selected because they failed, so their passes are not a random sample.
+    results.sightings.passes = 0;
+    results.stops_when_clear = runs.is_none();
 
     // Without a failure on an old build, no number of passes would confirm anything.
     if results.sightings.failures == 0 {
         seeds.truncate(SEEDS_WITHOUT_BASELINE);
     }
-    new.run_seeds(&seeds, &mut |done| results.add_new_run(done))?;
+    results.run_new_build(pool, &seeds)?;
     Ok(results)
 }
 
@@ -220,56 +258,6 @@ impl Conclusion {
     }
 }
 
-/// Determines the build from before the fix: the directory or executable that `--old` names, or else the system file,
-/// images and releases that the saved plan names. Returns `None` if there is no `--old`, and these are the same as in
-/// the new build.
-fn old_build(plan: &AnyPlan, new: &Build, pool: Pool, old_path: Option<&Path>) -> Result<Option<Build>, Refused> {
-    let plan = AnyPlan { recorded: None, ..plan.clone() };
-    let build = |plan: AnyPlan, pool: Pool| Some(Build { name: "old", pool: pool.with_directory_listing(&plan), plan });
-    let Some(path) = old_path else {
-        return Ok(if plan.to_string() == new.plan.to_string() { None } else { build(plan, pool) });
-    };
-
-    // A plan with a system file moves to another directory. Any other plan runs in another executable.
-    let refused = |why: &str| Refused(format!("--old: {} {why}", path.display()));
-    let path = path.canonicalize().map_err(|error| refused(&format!("cannot be read: {error}")))?;
-    match plan.system.typed.in_directory(&plan, &path) {
-        Some(moved) if path.is_dir() => Ok(build(moved, pool)),
-        Some(_) => Err(refused("is not a directory; name a copy of the directory of the system file")),
-        None if path.is_dir() => Err(refused("is a directory; name an earlier build of this program")),
-        None => Ok(build(plan, Pool { other_executable: Some(Box::leak(path.into_boxed_path())), ..pool })),
-    }
-}
-
-impl Build {
-    /// Runs the plan with each seed on this build. `on_done` receives the results in the order of `seeds`, so the
-    /// conclusion does not depend on the number of workers.
-    fn run_seeds(&self, seeds: &[u64], on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>) -> std::io::Result<()> {
-        let bar = progress::spinner();
-        let mut out_of_order = BTreeMap::new();
-        let mut next = seeds.iter().peekable();
-        bar.set_message(format!("on the {} build", self.name));
-        let job = |seed: &u64| Job::new(*seed, &with_seed(&self.plan, *seed));
-        self.pool.run(seeds.iter().map(job), |done| {
-            bar.inc(1);
-            out_of_order.insert(done.number, done);
-            while let Some(done) = next.peek().and_then(|seed| out_of_order.remove(*seed)) {
-                next.next();
-                on_done(done)?;
-            }
-            ControlFlow::Continue(())
-        })?;
-        bar.finish_and_clear();
-        Ok(())
-    }
-}
-
-/// Returns the variant of the plan that `confirm` runs for `seed`. A system may vary more than the seed, such as
-/// delays. The plan's own seed gives the plan unchanged.
-fn with_seed(plan: &AnyPlan, seed: u64) -> AnyPlan {
-    if seed == plan.seed { plan.clone() } else { plan.system.backend.with_other_seed(plan, seed) }
-}
-
 /// The results that `confirm` has collected from the old and the new build so far.
 struct ConfirmResults {
     /// The plan for the new build, with the conditions that a pass must meet to count. Only the conditions that held in
@@ -285,6 +273,14 @@ struct ConfirmResults {
     uncounted: BTreeMap<&'static str, UncountedRuns>,
     /// The warnings to print about what the new build's latest pass does not show about the recorded failure.
     caveats: String,
+    /// Whether there is an old build or a recorded rate to compare with.
+    has_baseline: bool,
+    /// Whether the setup fails with some seeds on the old build. Such runs of the new build then do not void the others.
+    has_flaky_setup: bool,
+    /// The number of passes that a recorded rate requires.
+    passes_min: u64,
+    /// Whether the new build stops once the answer is clear.
+    stops_when_clear: bool,
 }
 
 /// The runs of one build that count neither as a pass nor as a failure, for example because they reached no verdict.
@@ -303,7 +299,35 @@ impl ConfirmResults {
             failure: None,
             uncounted: BTreeMap::new(),
             caveats: String::new(),
+            has_baseline: false,
+            has_flaky_setup: false,
+            passes_min: 0,
+            stops_when_clear: false,
         }
+    }
+
+    /// Runs the seeds on the new build, and records their results.
+    fn run_new_build(&mut self, pool: Pool, seeds: &[u64]) -> std::io::Result<()> {
+        let regression = self.regression.clone();
+        let undelivered =
+            run_in_order(&regression, pool, seeds, "on the new build", &mut |done| self.add_new_run(done))?;
+        if let Some(done) = undelivered.filter(|_| !self.rules_out_fix()) {
+            let _ = self.add_new_run(done);
+        }
+        Ok(())
+    }
+
+    /// Returns a clause with the counts of both builds.
+    fn counts(&self) -> String {
+        let Sightings { failures, seeds, passes } = self.sightings;
+        if seeds == 0 {
+            return format!("the new build passes with {}", counted(passes, "seed"));
+        }
+        let all = if self.failure.is_none() && passes > 0 { "all " } else { "" };
+        format!(
+            "the old build fails with {failures} of {}, and the new build passes {all}{passes}",
+            counted(seeds, "seed")
+        )
     }
 
     /// Whether no number of passes could confirm the fix, because a run on the new build failed or may have hidden the
@@ -312,20 +336,22 @@ impl ConfirmResults {
         self.failure.is_some() || self.totals.evidence.count(&Row::Hidden) > 0
     }
 
-    /// Records a run of `plan` on the old build. Breaks once enough seeds reproduced the failure, or if the very first
-    /// run has no verdict.
-    fn add_old_run(&mut self, plan: &AnyPlan, done: FinishedJob) -> ControlFlow<()> {
+    /// Records a run of `plan` on the old build. Breaks once enough seeds reproduced the failure, or if the first runs
+    /// have no verdict.
+    fn add_old_run(&mut self, plan: &RegressionPlan, done: FinishedJob) -> ControlFlow<()> {
         self.sightings.seeds += 1;
         if self.regression.is_reproduced_by(&done.result.verdict) {
             self.sightings.failures += 1;
-            let needs = with_seed(plan, done.number).needs_from_run(&done.result);
+            let needs = plan.with_seed(done.number).needs_from_run(&done.result);
             let is_first_failure = self.sightings.failures == 1;
             self.regression.narrow_needs(needs, is_first_failure);
         }
         if done.result.verdict.class == Class::Harness {
+            self.has_flaky_setup |= fails_in_setup(&done.result);
             self.add_uncounted("old", done);
-            // A build that cannot run its first seed usually cannot run any.
-            if self.sightings.seeds == 1 {
+            // A build that cannot run its first seeds usually cannot run any.
+            let attempts = if self.has_flaky_setup { RETRY_SEEDS as u64 } else { 1 };
+            if self.sightings.seeds == attempts && self.uncounted["old"].count == attempts {
                 return ControlFlow::Break(());
             }
         }
@@ -339,7 +365,9 @@ impl ConfirmResults {
         // `validate_pass` marks a run with any other known failure as proving nothing.
         self.regression.validate_pass(&mut done.result);
         let no_known_failures = [];
-        self.totals.add(&RunRecord::new(&self.regression.plan, &done.result, &no_known_failures));
+        if !(self.has_flaky_setup && fails_in_setup(&done.result)) {
+            self.totals.add(&RunRecord::new(&self.regression.plan, &done.result, &no_known_failures));
+        }
         match done.result.verdict.class {
             Class::Pass => {
                 self.sightings.passes += 1;
@@ -354,9 +382,12 @@ impl ConfirmResults {
             _ => self.add_uncounted("new", done),
         }
 
-        let is_futile =
-            self.sightings.passes == 0 && self.totals.runs >= RUNS_WITHOUT_PASS_MAX.max(self.sightings.seeds);
-        if self.rules_out_fix() || is_futile { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        let sightings = self.sightings;
+        let uncounted = self.uncounted.get("new").map_or(0, |runs| runs.count);
+        let is_futile = sightings.passes == 0 && uncounted >= RUNS_WITHOUT_PASS_MAX.max(sightings.seeds);
+        let is_clear = sightings.luck() <= fix_confidence::FIXED_THRESHOLD
+            && sightings.passes >= sightings.passes_needed(CLEAR_MISS_CHANCE).max(CLEAR_PASSES_MIN);
+        stop_if(self.rules_out_fix() || is_futile || (is_clear && self.stops_when_clear))
     }
 
     /// Records a run of the "old" or "new" build that proves nothing. The first one is kept as the example.
@@ -381,44 +412,44 @@ impl ConfirmResults {
         Assessor::new(self.regression.plan.system, &self.totals).assess()
     }
 
-    /// Decides whether the `recorded` failure is fixed. `has_old` says whether there was an old build to compare with.
-    fn conclusion(&self, recorded: &Recorded, has_old: bool) -> Conclusion {
+    /// Decides whether the `recorded` failure is fixed.
+    fn conclusion(&self, recorded: &Recorded) -> Conclusion {
         match &self.failure {
             Some(done) if recorded.matches_fingerprint(&done.result.verdict) => Conclusion::NotFixed,
             Some(_) => Conclusion::OtherFailure,
             None if self.rules_out_fix() => Conclusion::MayBeHidden,
             None if self.sightings.passes == 0 => Conclusion::NoPass,
             None if self.assess_new_build().status != exit::PASSED => Conclusion::PassesProveNothing,
-            None if !has_old => Conclusion::NoOldBuild,
+            None if !self.has_baseline => Conclusion::NoOldBuild,
             None if self.sightings.failures == 0 => Conclusion::OldBuildPasses,
             None if self.sightings.luck() > fix_confidence::FIXED_THRESHOLD => Conclusion::TooFewSeeds,
+            None if self.sightings.passes < self.passes_min => Conclusion::TooFewSeeds,
             None => Conclusion::Fixed,
         }
     }
 
     /// Returns the "fixed" or "not sure" text for the terminal. Must not be called if the new build failed.
     fn conclusion_text(&self, conclusion: Conclusion) -> String {
-        let sightings @ Sightings { failures, seeds, passes } = self.sightings;
-        let seeds = counted(seeds, "seed");
-        let counts = format!("the old build fails with {failures} of {seeds}, and the new build passes all {passes}");
+        let sightings = self.sightings;
+        let counts = self.counts();
+        let more_runs = format!("raise --runs and --budget, or {WEAK_TEST_REMEDY}");
         let remedy = if interrupt::happened() {
             "let the command end"
         } else if !self.uncounted.is_empty() {
             "see the runs that were not counted"
         } else {
-            "shrink the plan, or raise --runs and --budget"
+            &more_runs
         };
 
         let why = match conclusion {
-            Conclusion::MayBeHidden => format!("a run of the new build may hide the failure; {remedy}"),
-            Conclusion::NoPass => format!("no further seed has passed on the new build; {remedy}"),
+            Conclusion::MayBeHidden => format!("a run of the new build may hide the failure; {counts}; {remedy}"),
+            Conclusion::NoPass => format!("no further seed has passed on the new build; {counts}; {remedy}"),
             Conclusion::PassesProveNothing => {
-                format!("the passes prove nothing:\n{}", self.assess_new_build().lines().trim_end())
+                format!("{counts}, but the passes prove nothing:\n{}", self.assess_new_build().lines().trim_end())
             }
             Conclusion::NoOldBuild => format!(
-                "the new build passes with {}, but the plan pins no other build, so the old one might pass with \
-                 them, too; name it with --old",
-                counted(passes, "seed")
+                "{counts}, but the plan pins no other build, so the old one might pass with them, too; name it with \
+                 --old"
             ),
             Conclusion::OldBuildPasses => format!("{counts}, so the passes say nothing; {remedy}"),
             Conclusion::TooFewSeeds => format!("{counts}; {}; {remedy}", sightings.luck_in_words()),
@@ -439,7 +470,7 @@ impl ConfirmResults {
     fn as_json(&self, conclusion: Conclusion, status: u8, out: &Path) -> anyhow::Result<Value> {
         let mut failures = Vec::new();
         if let Some(done) = &self.failure {
-            let plan = with_seed(&self.regression.plan, done.number);
+            let plan = self.regression.with_seed(done.number);
             let files = save::save_failure(out, &plan, done, &campaign::build_id()).map_err(input::save_error)?;
             let mut run = output::json::run(&plan, &done.result);
             run["plan"] = json!(files.plan);
@@ -465,8 +496,8 @@ impl ConfirmResults {
 
 /// Prints a failing run of the new build, saves its plan and report in `out`, and says whether it is the `recorded`
 /// failure or another one.
-fn report_failure(plan: &AnyPlan, done: &FinishedJob, recorded: &Recorded, out: &Path) -> anyhow::Result<()> {
-    let plan = with_seed(plan, done.number);
+fn report_failure(results: &ConfirmResults, done: &FinishedJob, recorded: &Recorded, out: &Path) -> anyhow::Result<()> {
+    let plan = results.regression.with_seed(done.number);
     let verdict = &done.result.verdict;
     output::print(
         &(any_failure::short_report(&plan, &done.result, &done.stderr) + &any_failure::involved_operations(done)),
@@ -474,6 +505,7 @@ fn report_failure(plan: &AnyPlan, done: &FinishedJob, recorded: &Recorded, out: 
     let files = save::save_failure(out, &plan, done, &campaign::build_id()).map_err(input::save_error)?;
     output::print(&any_failure::follow_up_commands(plan.system, verdict.class, &files));
 
+    output::print(&format!("{} before this failure\n", results.counts()));
     if recorded.matches_fingerprint(verdict) {
         output::print(&format!("not fixed: the new build has the same failure with seed {}\n", plan.seed));
     } else {

@@ -12,6 +12,7 @@ use crate::{
         input::Refused,
         output::hint,
         regression_plan::RegressionPlan,
+        regression_test::RegressionTest,
         tested::{Paths, TestedSystem},
     },
 };
@@ -48,7 +49,27 @@ impl CurrentBuildArgs {
         let tested = TestedSystem::from_file(systems, Some(file))?;
         let paths = self.paths.with_defaults_from(plan, tested.setup());
         let tested = tested.with_paths(&paths)?;
-        let moved = RegressionPlan::with_system_file(plan, tested.setup().expect("a system file has a setup"));
-        moved.map_err(|why| Refused(format!("--system: the plan does not suit {}: {why}", file.display())))
+        let setup = tested.setup().expect("a system file has a setup");
+        let (setup, kept_timing) = if setup.system.is(plan.system) {
+            plan.system.backend.with_timing_of(setup, plan)
+        } else {
+            (setup.clone(), Vec::new())
+        };
+        let mut moved = RegressionPlan::with_system_file(plan, &setup)
+            .map_err(|why| Refused(format!("--system: the plan does not suit {}: {why}", file.display())))?;
+        moved.differences.extend(kept_timing);
+        Ok(moved)
+    }
+
+    /// Returns a saved plan's regression test for the current build. `applied` is the result of [`Self::apply_to`].
+    pub fn test_for(
+        &self,
+        systems: Systems,
+        plan: &AnyPlan,
+        applied: &RegressionPlan,
+    ) -> Result<RegressionTest, Refused> {
+        let regression =
+            if plan.measured.is_some() { self.apply_to(systems, &plan.regression_test())? } else { applied.clone() };
+        Ok(RegressionTest::new(plan, regression))
     }
 }

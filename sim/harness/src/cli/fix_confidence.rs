@@ -5,6 +5,11 @@
 //! among the first N is at most (N / (N + M))^k. This bound holds for every failure rate, and also if the first phase
 //! stops at the k-th failure.
 
+use crate::plan::measured::MeasuredTest;
+
+/// The share of a failure rate that is assumed to be left after an unrelated edit.
+const RATE_LEFT_AFTER_EDIT: f64 = 0.8;
+
 /// A failure counts as fixed if the chance that an unfixed bug would pass as many seeds is at most this. Only then does
 /// `confirm` report `fixed`, and `corpus prune` remove the bug's last plan.
 pub const FIXED_THRESHOLD: f64 = 1.0 / 128.0;
@@ -28,7 +33,28 @@ pub struct Sightings {
     pub passes: u64,
 }
 
+impl From<&MeasuredTest> for Sightings {
+    fn from(test: &MeasuredTest) -> Self {
+        Self { failures: test.failed.len() as u64, seeds: test.seeds, passes: 0 }
+    }
+}
+
 impl Sightings {
+    /// Returns the number of passes that a build with the bug reaches only with the probability `miss_chance`.
+    ///
+    /// It assumes a lower rate than the measured one: the lower end of the Wilson interval for one standard deviation,
+    /// times [`RATE_LEFT_AFTER_EDIT`].
+    pub fn passes_needed(self, miss_chance: f64) -> u64 {
+        if self.failures == 0 || self.failures > self.seeds {
+            return u64::MAX;
+        }
+        let failures = self.failures as f64;
+        let seeds = self.seeds as f64;
+        let deviation = (failures * (seeds - failures) / seeds + 0.25).sqrt();
+        let rate = RATE_LEFT_AFTER_EDIT * (failures + 0.5 - deviation) / (seeds + 1.0);
+        (miss_chance.ln() / (-rate).ln_1p()).ceil() as u64
+    }
+
     /// Returns an upper bound on the probability that the passes are mere luck, and the failure is as frequent as
     /// before.
     pub fn luck(self) -> f64 {
@@ -92,6 +118,12 @@ mod tests {
                 assert!(wrong <= RESOLVED_THRESHOLD, "{seeds} seeds, {passes} passes, rate {rate}: {wrong}");
             }
         }
+    }
+
+    #[test]
+    fn a_rarer_or_less_certain_failure_needs_more_passes() {
+        let needed = |(failures, seeds)| sightings(failures, seeds, 0).passes_needed(0.01);
+        assert_eq!([(10, 10), (10, 20), (1, 2), (0, 9)].map(needed), [4, 13, 25, u64::MAX]);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use crate::{
     evidence::{Row, Term},
     plan::{Needs, RecordedFailure},
     result::RunResult,
+    run::IdleStep,
     verdict::{Class, Verdict},
 };
 
@@ -27,7 +28,7 @@ pub const RETRY_SEEDS: usize = 5;
 /// The advice that ends the verdict's message if a run passed without meeting the conditions of its plan's recorded
 /// failure.
 const UNMET_NEEDS_ADVICE: &str =
-    "adapt the plan, or remove what the failure does not need from its steps or its `[recorded.needs]`";
+    "adapt the plan, or remove what the failure does not need from its steps or its recorded `needs`";
 
 /// The advice that ends the verdict's message if a pass does not count because the system file changed a setting that
 /// may hide the recorded failure.
@@ -52,6 +53,9 @@ pub struct RegressionPlan {
     /// The settings that differ in the new system file, and that may hide the failure. If there are any, no pass
     /// counts.
     pub changed_settings: Vec<Term>,
+    /// Whether the plan runs with as many seeds as it takes to collect enough passes. Other seeds may then vary more
+    /// than the seed, such as delays, and any share of them may miss their events.
+    pub is_sampled: bool,
 }
 
 /// The reason why a run does not count as a test of a saved plan's failure.
@@ -73,6 +77,7 @@ impl RegressionPlan {
             failure,
             differences: Vec::new(),
             changed_settings: Vec::new(),
+            is_sampled: false,
         }
     }
 
@@ -119,7 +124,7 @@ impl RegressionPlan {
     /// that this is the first reproduction.
     pub fn narrow_needs(&mut self, other: Needs, is_first: bool) {
         let Some((_, needs)) = &mut self.failure else { return };
-        if is_first && needs.steps.is_empty() {
+        if is_first && needs.steps.is_empty() && needs.round.is_none() {
             needs.steps.clone_from(&other.steps);
         }
         needs.narrow(&other);
@@ -132,6 +137,9 @@ impl RegressionPlan {
 
     /// Returns a copy of the plan with another seed.
     pub fn with_seed(&self, seed: u64) -> AnyPlan {
+        if self.is_sampled && seed != self.plan.seed {
+            return self.plan.system.backend.with_other_seed(&self.plan, seed);
+        }
         AnyPlan { seed, ..self.plan.clone() }
     }
 
@@ -159,8 +167,21 @@ impl RegressionPlan {
     /// Whether a run is unarmed (proves nothing), and a step that the recorded failure needed had no effect in it.
     /// Another seed may then do better. Call `validate_pass` on the result first.
     pub fn missed_needed_step(&self, result: &RunResult) -> bool {
-        let is_needed = |step: &usize| self.failure.as_ref().is_some_and(|(_, needs)| needs.steps.contains(step));
-        result.verdict.class == Class::Unarmed && result.stats.idle_steps.iter().any(|idle| is_needed(&idle.step))
+        result.verdict.class == Class::Unarmed && !self.missed_steps(result).is_empty()
+    }
+
+    /// Returns the steps that the recorded failure needed, and that had no effect in a run.
+    pub fn missed_steps<'r>(&self, result: &'r RunResult) -> Vec<&'r IdleStep> {
+        let Some((_, needs)) = &self.failure else { return Vec::new() };
+        needs.missed(&result.stats.idle_steps, self.plan.body.steps.len())
+    }
+
+    /// Keeps a sampled run whose faults all missed from voiding the passes of other seeds. It still is no pass.
+    pub fn tolerate_miss(&self, result: &mut RunResult) {
+        if self.is_sampled && result.verdict.class == Class::Unarmed && !result.stats.idle_steps.is_empty() {
+            let Verdict { step, time_ns, trace, detail, .. } = result.verdict.clone();
+            result.set_verdict(Verdict::new(Class::Unarmed, NEEDS_MET, detail, step, time_ns, trace));
+        }
     }
 
     /// Changes a run's verdict to `unarmed` (proves nothing) if the run says nothing about whether the recorded failure
@@ -170,6 +191,7 @@ impl RegressionPlan {
     /// the `known` list accepted it; or a different known failure ended the run early.
     pub fn validate_pass(&self, result: &mut RunResult) {
         let Some((failure, needs)) = &self.failure else { return };
+        self.tolerate_miss(result);
         let rejection = if result.verdict.class == Class::Pass {
             self.check_pass(failure, needs, result)
         } else {
@@ -240,7 +262,7 @@ impl RegressionPlan {
     fn unmet_conditions(&self, needs: &Needs, result: &RunResult) -> Vec<String> {
         let stats = &result.stats;
         let mut clauses = Vec::new();
-        for idle in stats.idle_steps.iter().filter(|idle| needs.steps.contains(&idle.step)) {
+        for idle in self.missed_steps(result).into_iter().filter(|idle| needs.steps.contains(&idle.step)) {
             clauses.push(format!("step {} (`{}`) did nothing: {}", idle.step, idle.kind, idle.why));
         }
         for step in needs.steps.iter().filter(|step| **step > self.plan.body.steps.len()) {

@@ -6,12 +6,14 @@
 //! | module | contents |
 //! |---|---|
 //! | `print` | the report of a single run |
+//! | `regression` | the further seeds of a regression test |
 //! | `seeds` | the runs of one plan with several seeds |
 //! | `steps` | late and idle steps, and `--timeline` |
 //! | `filter` | the options `--only`, `--from` and `--until` |
 
 mod filter;
 mod print;
+mod regression;
 mod seeds;
 mod steps;
 
@@ -39,6 +41,7 @@ use crate::{
         exit, input,
         output::{self, progress, text::inline},
         regression_plan::RegressionPlan,
+        regression_test::RegressionTest,
         run::PoolArgs,
         seeds::Seeds,
         worker::Job,
@@ -62,6 +65,7 @@ With --present, --system, --path or several seeds:
   0    no run failed, and each plan passed under the conditions of its recorded failure
   1    a run failed: a checker reported a violation that is not known
   3    no run failed, but the runs of some plan prove nothing
+Without --seeds, the saved failure of a system file runs as many seeds as its failure rate requires, at most 100 more.
 
 With --bisect, for `git bisect run`:
   0    no violation
@@ -183,10 +187,13 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
                     regression.failure = None;
                 }
             }
-            run_once(&args, system, &regressions, None)?
+            run_once(&args, system, &regressions, None, &[])?
         }
-        None if args.present => run_once(&args, system, &regressions, None)?,
-        None => run_once(&args, system, &regressions, Some(&saved))?,
+        None if args.present => {
+            let tests = regression_tests(&args, systems, &saved, &regressions)?;
+            run_once(&args, system, &regressions, None, &tests)?
+        }
+        None => run_once(&args, system, &regressions, Some(&saved), &[])?,
     };
 
     let status = if interrupt::happened() { exit::INTERRUPTED } else { status };
@@ -196,6 +203,22 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
         output::print("interrupted\n");
     }
     Ok(status)
+}
+
+/// Returns the test with which each plan continues if its own seed does not fail. Only the recorded failures of system
+/// files have one, and only if no option asks for a single run.
+fn regression_tests(
+    args: &Args,
+    systems: Systems,
+    saved: &[AnyPlan],
+    regressions: &[RegressionPlan],
+) -> Result<Vec<Option<RegressionTest>>, input::Refused> {
+    let test = |(plan, regression): (&AnyPlan, &RegressionPlan)| {
+        let has_failure = plan.recorded.as_ref().is_some_and(|recorded| recorded.class.is_violation());
+        let has_test = has_failure && plan.system.needs_system_file && !args.is_for_one_run();
+        has_test.then(|| args.build.test_for(systems, plan, regression)).transpose()
+    };
+    saved.iter().zip(regressions).map(test).collect()
 }
 
 /// Returns the `replay --json` entry for one plan file. `differences` lists how the run differs from the recorded
@@ -256,12 +279,13 @@ fn run_seeds(
 
 /// Runs each plan once, and reports each run. If `saved` is given, it runs those plans instead of the ones in
 /// `regressions`, and compares the outcomes with the recorded ones. Returns the exit status, and the entries for
-/// `--json`.
+/// `--json`. A plan that has an entry in `tests` may continue with more seeds.
 fn run_once(
     args: &Args,
     system: &'static AnySystem,
     regressions: &[RegressionPlan],
     saved: Option<&[AnyPlan]>,
+    tests: &[Option<RegressionTest>],
 ) -> anyhow::Result<(u8, Vec<Value>)> {
     let plans: Vec<AnyPlan> = match saved {
         Some(saved) => saved.to_vec(),
@@ -283,6 +307,14 @@ fn run_once(
         }
         let differences = plan.recorded.is_some().then(|| plan.differences_from_recorded(&done.result, &build));
         let replayed = ReplayedRun { file, plan, regression, differences: differences.as_deref() };
+        if let Some(Some(test)) = tests.get(done.number as usize)
+            && regression::needs_more_seeds(test, &done.result)
+        {
+            let (assessment, entry) = regression::run(args, pool, &replayed, test.clone(), done)?;
+            assessments.push(assessment);
+            entries.push(entry);
+            continue;
+        }
         report_run(args, pool, &replayed, &mut done)?;
 
         let class = done.result.verdict.class;

@@ -27,11 +27,12 @@ use crate::{
         },
         exit, input,
         output::{self, any_failure, counted, progress, text},
+        regression_test::measure,
         report,
         run::PoolArgs,
         worker::Job,
     },
-    plan::{Nanos, to_toml_comment},
+    plan::{Nanos, measured::MeasuredTest, to_toml_comment},
     report::{RunHistory, blame::Blame, cause},
     result::RunResult,
     verdict::Class,
@@ -52,6 +53,9 @@ const REPORT_TIME_MIN: Duration = Duration::from_secs(20);
 /// Shrinking reserves one part in this many of its remaining time for its last phase. That phase makes faults wait for
 /// an event instead of a fixed time, so that the plan survives changes in timing.
 const ANCHORING_TIME_DIVISOR: u32 = 5;
+
+/// The share of its remaining time that `shrink` reserves for choosing and measuring the regression test.
+const MEASURING_TIME_SHARE: f64 = 0.4;
 
 /// The checker name in the placeholder verdict of a run that an interruption or the end of the budget stopped.
 const INTERRUPTED_CHECK: &str = "interrupted";
@@ -115,9 +119,16 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
 
     let save = |best: &ShrunkPlan| save::write_atomically(&out, &best.file_text()).map_err(input::save_error);
+    let share = if measure::applies_to(&plan) { MEASURING_TIME_SHARE } else { 0.0 };
+    let measuring_time = shrinker.deadline.saturating_duration_since(Instant::now()).mul_f64(share);
+    shrinker.deadline -= measuring_time;
     let mut shrunk = shrinker.search(&plan, first, save)?;
     save(&shrunk)?;
-    shrunk.diagnose(&shrinker.pool, Search::Guess)?;
+    // The cause helps to aim the regression test, so it may take a quarter of that time.
+    shrunk.diagnose(&Pool { deadline: Some(deadline - measuring_time * 3 / 4), ..shrinker.pool }, Search::Guess)?;
+    let rate =
+        shrunk.measure(Pool { deadline: Some(deadline.min(Instant::now() + measuring_time * 2)), ..shrinker.pool })?;
+    save(&shrunk)?;
     let experiments = any_failure::experiments(&shrunk.plan, &shrunk.result, Depth::Until(deadline));
     if let Some(story) = &mut shrunk.result.story {
         story.experiments.extend_from_slice(&experiments);
@@ -132,7 +143,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let explanation =
         any_failure::confirmed_cause_lines(result) + &any_failure::format_explanation(smallest, result, &experiments);
     output::print_guarded(&format!(
-        "{smallest}\n{}. {}\n{explanation}{progress}\nReproduce: {} replay {}\n{page}",
+        "{smallest}\n{}. {}\n{explanation}{progress}\n{rate}Reproduce: {} replay {}\n{page}",
         any_failure::outcome_label(result.verdict.class, &result.verdict.check),
         text::continued(&plan.system.sentence(result), ""),
         plan.system.command,
@@ -196,9 +207,25 @@ pub struct ShrunkPlan {
     pub is_done: bool,
     /// The result of running the plan without faults, once it is diagnosed.
     blame: Option<Blame>,
+    /// The regression test, once it is measured.
+    test: Option<MeasuredTest>,
 }
 
 impl ShrunkPlan {
+    /// Chooses and measures the regression test until the pool's deadline. Returns a line with the result, or an empty
+    /// string if this plan needs no such test.
+    pub fn measure(&mut self, pool: Pool) -> std::io::Result<String> {
+        if !measure::applies_to(&self.plan) || interrupt::happened() {
+            return Ok(String::new());
+        }
+        self.test = measure::measure(pool, &self.plan_as_saved(), &self.result, measure::MEASURED_SEEDS_MAX)?;
+        Ok(measure::summary_line(self.test.as_ref()))
+    }
+
+    fn plan_as_saved(&self) -> AnyPlan {
+        self.plan.system.backend.plan_as_run(&self.plan, &self.result)
+    }
+
     /// Runs the experiments that name the guilty step, for the plan's comment and its HTML report.
     pub fn diagnose(&mut self, pool: &Pool, search: Search) -> std::io::Result<()> {
         let mut done = FinishedJob::new(0, self.result.clone(), String::new());
@@ -230,7 +257,10 @@ impl ShrunkPlan {
     /// Returns the contents of the shrunk plan's file: a comment that describes the failure, the plan, and the recorded
     /// outcome.
     pub fn file_text(&self) -> String {
-        let plan = self.plan.to_saved_text(&self.result, &campaign::build_id());
+        let mut plan = self.plan.to_saved_text(&self.result, &campaign::build_id());
+        if let Some(test) = &self.test {
+            self.plan_as_saved().write_test(test, &mut plan);
+        }
         format!("{}\n{plan}", to_toml_comment(&self.description()))
     }
 
@@ -337,6 +367,7 @@ impl Shrinker {
             attempts: 0,
             is_done: false,
             blame: None,
+            test: None,
         };
         let bar = progress::spinner();
         bar.set_message(format!("{} steps", plan.body.steps.len()));

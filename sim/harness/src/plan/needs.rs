@@ -12,7 +12,7 @@ use super::{
     field::{Field as _, Fields, Spot, quoted},
     parse::read_file,
 };
-use crate::evidence::Term;
+use crate::{evidence::Term, run::IdleStep};
 
 /// The conditions under which a saved plan failed. A later pass counts as a fix only if it meets them, too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,13 +27,35 @@ pub struct Needs {
     pub had: BTreeSet<Term>,
     /// The excuses (events that relax a checker's rule) that the system file allowed, and that didn't hide the failure.
     pub excused: BTreeSet<Term>,
+    /// If the plan repeats its steps, the number of steps in a round. A step must then take effect in any one round.
+    pub(crate) round: Option<usize>,
 }
 
 impl Needs {
+    /// Returns those of a run's `idle` steps that the failure needs. The plan has `step_count` steps.
+    pub(crate) fn missed<'a>(&self, idle: &'a [IdleStep], step_count: usize) -> Vec<&'a IdleStep> {
+        let is_missed = |step: usize| {
+            let first = self.within_round(step);
+            let mut repetitions = (first..=step_count).filter(|other| self.within_round(*other) == first);
+            self.steps.contains(&first) && repetitions.all(|other| idle.iter().any(|idle| idle.step == other))
+        };
+        idle.iter().filter(|idle| is_missed(idle.step)).collect()
+    }
+
+    /// Returns the numbers that the needed steps have within their rounds.
+    pub(crate) fn steps_within_round(&self) -> BTreeSet<usize> {
+        self.steps.iter().map(|step| self.within_round(*step)).collect()
+    }
+
+    fn within_round(&self, step: usize) -> usize {
+        self.round.map_or(step, |round| step.saturating_sub(1) % round + 1)
+    }
+
     /// Keeps only the steps and `had` conditions that are also in `other`, which describes a second failure of the same
     /// plan. The rest are not necessary for the failure.
     pub(crate) fn narrow(&mut self, other: &Self) {
-        self.steps.retain(|step| other.steps.contains(step));
+        let effective = Self { round: self.round, ..other.clone() }.steps_within_round();
+        self.steps.retain(|step| effective.contains(step));
         self.had.retain(|term| other.had.contains(term));
     }
 
@@ -59,6 +81,7 @@ impl Needs {
             check: needs.optional("check")?,
             had: read_set(&needs, "had", read_term)?,
             excused: read_set(&needs, "excused", read_term)?,
+            round: None,
         }))
     }
 
@@ -81,7 +104,7 @@ impl Needs {
 }
 
 /// Parses the array under `key` into a set, using `read_item` for each item. A missing key gives an empty set.
-fn read_set<T: Ord>(
+pub(super) fn read_set<T: Ord>(
     table: &Fields<'_, '_>,
     key: &'static str,
     read_item: impl Fn(Spot<'_, '_>) -> Result<T, PlanError>,

@@ -11,6 +11,7 @@ use super::{
     field::{Fields, Spot, quote},
     file_times::FileTimes,
     files::UsedFiles,
+    measured::MeasuredTest,
     needs::Needs,
     written::WrittenBytes,
 };
@@ -97,6 +98,7 @@ impl Recorded {
             "build",
             "failure",
             "needs",
+            "test",
             "written",
             "times",
             "files",
@@ -105,6 +107,7 @@ impl Recorded {
         // `Recorded` has no fields for the subtables, so they are only validated here.
         FailureDetails::read(&fields)?;
         Needs::read(&fields)?;
+        MeasuredTest::read(&fields)?;
         WrittenBytes::read(&fields)?;
         FileTimes::read(&fields)?;
         UsedFiles::read(&fields)?;

@@ -98,6 +98,8 @@ pub fn is_command_not_found(status: ExitStatus) -> bool {
 pub fn fail_command_not_found<T>(command: &str, output: &str) -> Result<T, Stop> {
     let remedy = if output.contains("/disk/") {
         "`~` is /disk on every machine, and the folder of the system file is /here"
+    } else if output.contains("target/") {
+        "build the program first, and name it as in /here/target/debug/NAME, also from a subdirectory of the project"
     } else {
         "name the program with its path, or add its folder to `PATH` with the key `env`"
     };

@@ -140,6 +140,17 @@ impl Shell {
         secrets
     }
 
+    /// Returns the name and the hash of each withheld variable that is not named like a secret.
+    pub fn withheld_hashes(&self) -> Vec<(&str, &str)> {
+        self.withheld.iter().filter_map(|variable| Some((variable.name.as_str(), variable.hash.as_deref()?))).collect()
+    }
+
+    /// Whether runs on this host give the withheld variable `name` a value with this `hash`.
+    pub fn inherits(&self, name: &str, hash: &str) -> bool {
+        self.withheld.iter().any(|variable| variable.name == name)
+            && env::var(name).is_ok_and(|value| short_hash(&value) == hash)
+    }
+
     /// Returns up to two warnings about the variables whose values the plan does not store. One lists those that are
     /// not set on this host, and the other those whose length or hash differs from the recorded one.
     pub fn changed_variable_messages(&self) -> Vec<String> {

@@ -129,6 +129,7 @@ pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Te
             .any(|(row, _)| matches!(row, Row::Assertion(assertion, AssertionResult::Held) if assertion.name == value)),
         // The evidence does not record which kinds of state lines were compared, so any comparison counts.
         Some(Need::Lines) => evidence.count(&Row::Checked(SURVIVES.to_owned())) > 0,
+        Some(Need::Variable) if system.shell().is_some_and(|shell| shell.inherits(value, need.name(1))) => true,
         Some(_) => configuration_terms(plan).contains(need),
         // Any other term is an obligation, such as an upgrade that must happen. The evidence records those directly.
         None => evidence.count(&Row::Met(need.clone())) > 0,

@@ -43,8 +43,16 @@ const PLAN_GENERATION_TABLES: [&str; 4] = ["node", "admin", "workload", "role"];
 /// lists of choices.
 pub fn rebase_plan(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed>, Vec<String>) {
     let (setup, mut differences) = choices::carry_over(file, &plan.setup);
-    let old = user_settings(&plan.setup);
-    let new = user_settings(&setup);
+    let mut old = user_settings(&plan.setup);
+    let mut new = user_settings(&setup);
+    // The same duration can be written in several ways, or left out.
+    let [before, now] = [&plan.setup.limits, &setup.limits];
+    for (key, is_same) in [("run.time", before.time == now.time), ("run.recovery", before.recovery == now.recovery)] {
+        if is_same {
+            old.remove(key);
+            new.remove(key);
+        }
+    }
     for (key, old_value) in &old {
         match new.get(key) {
             None => differences.push(format!("the system file no longer has `{key}`")),

@@ -83,9 +83,9 @@ impl ChangeContext<'_> {
             // An additional check cannot hide anything, and neither can a client for a plan that had no operations.
             ["client", "read" | "dump" | "verify" | "copies"] if is_added => true,
             ["client", ..] if is_added && !plan.setup.client.has_program() && plan_workload.is_none() => true,
-            // A longer wait would hide a failure in which something merely happened too late.
+            // Only a corpus replays with the current `recovery`, so that a longer one ends a false alarm.
             ["run", "recovery"] => {
-                current.limits.recovery <= plan.setup.limits.recovery
+                current.limits.recovery == plan.setup.limits.recovery
                     || has_tag(checker, CheckerTag::UnaffectedByRecoveryTime)
             }
             // These matter only if the plan uses them.

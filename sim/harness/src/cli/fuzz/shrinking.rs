@@ -180,6 +180,7 @@ fn shrink_failure(
             if !interrupt::happened() {
                 shrunk
                     .diagnose(&Pool { deadline: Some(Instant::now() + budget), ..shrinker.pool }, Search::Thorough)?;
+                shrunk.measure(Pool { deadline: Some(Instant::now() + budget / 2), ..shrinker.pool })?;
                 write_shrunk_plan(campaign, &path, &shrunk)?;
                 shrunk.write_page(&shrinker.pool, &path, budget)?;
             }

@@ -124,7 +124,7 @@ impl ReplayedRun<'_> {
 
         if has_changed_inputs && plan.recorded.as_ref().is_some_and(|recorded| recorded.class.is_violation()) {
             text.push_str(&format!("  is it fixed? {} confirm {}\n", plan.system.command, inline(&called::word(file))));
-            if outdated.is_empty() {
+            if outdated.is_empty() && plan.measured.is_none() {
                 text.push_str("  for a definite answer, add --old with a copy of the old files\n");
             }
         }

@@ -129,6 +129,16 @@ impl<'a> SeedRuns<'a> {
         Ok(!seeds.is_empty())
     }
 
+    /// Returns the number of passes that count.
+    pub fn passes(&self) -> u64 {
+        self.totals.count(Class::Pass)
+    }
+
+    /// Returns the failing run with the lowest seed. Known failures do not count.
+    pub fn first_failure(&self) -> Option<&FinishedJob> {
+        self.failed.first.as_ref()
+    }
+
     /// Whether some run gave a pass that counts, or a violation.
     fn has_conclusive_run(&self) -> bool {
         self.totals.runs > self.inconclusive.seeds.len() as u64

@@ -1,0 +1,72 @@
+//! Finds the inherited variables on which the failure of a user's test may depend.
+//!
+//! A plan does not store their values, and most of them differ harmlessly between hosts. Reading a variable is no
+//! system call, so Reenact looks for its name in the project's source files that the run used.
+
+use std::{fs, path::Path};
+
+use harness::{evidence::Term, result::RunResult};
+use machine::HERE;
+
+use crate::{
+    run::used::{RunNotes, host_path},
+    spec::{SystemFile, terms::Need},
+};
+
+/// A larger file is assumed not to be source code.
+const SOURCE_BYTES_MAX: u64 = 1 << 20;
+
+/// These directories hold other people's code, which mentions many variables.
+const FOREIGN_DIRECTORIES: [&str; 5] = [".git", "node_modules", "site-packages", "target", "vendor"];
+
+/// Returns a need for each variable that the failing test inherited, and that its source code mentions.
+pub fn needs(system: &SystemFile, result: &RunResult) -> Vec<Term> {
+    let Some(shell) = system.shell() else { return Vec::new() };
+    let mut unmentioned = shell.withheld_hashes();
+    let mut needs = Vec::new();
+    let mut search = |text: &str| {
+        let mentioned = unmentioned.extract_if(.., |(name, _)| mentions(text, name));
+        needs.extend(mentioned.map(|(name, hash)| Need::Variable.with(&[name, hash])));
+    };
+    for name in RunNotes::from_result(result).used {
+        if name.starts_with(HERE) && !name.split('/').any(|part| FOREIGN_DIRECTORIES.contains(&part)) {
+            read_sources(&host_path(system, &name), &mut search);
+        }
+    }
+    needs
+}
+
+/// Passes the text of a file to `search`. The path may end in `*.ext` or `**`, as in a plan's list of used files.
+fn read_sources(path: &Path, search: &mut dyn FnMut(&str)) {
+    let is_tree = path.ends_with("**");
+    if let Some(directory) = path.parent().filter(|_| is_tree || path.file_stem().is_some_and(|stem| stem == "*")) {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let child = entry.path();
+            if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                if is_tree || child.extension() == path.extension() {
+                    read_source(&child, search);
+                }
+            } else if is_tree && !FOREIGN_DIRECTORIES.iter().any(|name| child.ends_with(name)) {
+                read_sources(&child.join("**"), search);
+            }
+        }
+    } else {
+        read_source(path, search);
+    }
+}
+
+fn read_source(path: &Path, search: &mut dyn FnMut(&str)) {
+    if path.metadata().is_ok_and(|file| file.is_file() && file.len() <= SOURCE_BYTES_MAX)
+        && let Ok(text) = fs::read_to_string(path)
+    {
+        search(&text);
+    }
+}
+
+/// Whether `text` has the name as code would read it: in quotes, or as in `$NAME`, `${NAME}` and `env.NAME`.
+fn mentions(text: &str, name: &str) -> bool {
+    text.match_indices(name).any(|(start, _)| {
+        ["\"", "'", "$", "${", "env."].iter().any(|prefix| text[..start].ends_with(prefix))
+            && !text[start + name.len()..].starts_with(|c: char| c.is_alphanumeric() || c == '_')
+    })
+}

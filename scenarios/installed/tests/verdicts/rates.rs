@@ -1,0 +1,118 @@
+//! Tests plans with a measured failure rate: their stronger tests, their seeds on another build, and `confirm`.
+
+use std::fs;
+
+use crate::{
+    folder::Folder,
+    outcome::{
+        Sign::{Class, Is, Lacked, Passed, Prints},
+        expect,
+    },
+};
+
+/// A server that runs the script `recover` at each start but the first.
+const SERVER: &str = "[node.db]\ncommand = 'mkdir began || . /here/recover; exec sleep 1d'\nready = 'true'\n\
+    [run]\ntime = '2s'\nfaults = ['kill']\n";
+const KILL: &str = "{ at = '0s', do = 'kill', node = 'db', down = '10ms' }";
+const ENDS: &str = "{ echo cannot recover; exit 1; }";
+const REPLAY: &str = "replay kept.toml --system system.toml";
+const IS_WEAK: &str = "/plans/0/too_weak";
+
+/// A folder in which `kept.toml` is the shrunk failure of these steps.
+fn shrunk(recover: &str, steps: &str) -> Folder {
+    let folder = Folder::new(SERVER).explaining();
+    folder.write("recover", recover);
+    folder.write_plan(SERVER, steps);
+    expect(folder.line("shrink plan.toml -o kept.toml"), 0, &[]);
+    folder
+}
+
+/// Saves the first failure of the folder's `plan.toml` as `kept.toml`, without a rate.
+fn keep_unshrunk(folder: &Folder) {
+    expect(folder.line("fuzz --plan plan.toml --seeds 1..8 --jobs 1 --no-shrink --corpus target/c"), 1, &[]);
+    let failure = fs::read_dir(folder.path("target/c/failures")).unwrap().next().unwrap().unwrap().path();
+    fs::copy(failure.join("original.toml"), folder.path("kept.toml")).unwrap();
+}
+
+#[test]
+fn a_rate_sets_the_seeds_and_replaces_the_old_build_until_the_plan_is_edited() {
+    let folder = shrunk(ENDS, KILL);
+    assert_eq!(expect(folder.line(REPLAY), 1, &[]).runs.len(), 1);
+    expect(folder.line("confirm kept.toml"), 1, &[Is("/answer", "not-fixed")]);
+    folder.write("recover", "");
+    expect(folder.line(REPLAY), 0, &[Passed(5), Is(IS_WEAK, "false")]);
+    expect(folder.line("confirm kept.toml"), 0, &[Is("/sightings", r#"{"failures": 10, "seeds": 10, "passes": 20}"#)]);
+
+    let plan = fs::read_to_string(folder.path("kept.toml")).unwrap();
+    folder.write("kept.toml", &plan.replace("at = \"0s\"", "at = \"1ms\""));
+    expect(folder.line(REPLAY), 0, &[Passed(11), Is(IS_WEAK, "true")]);
+    expect(folder.line("confirm kept.toml --runs 1"), 3, &[Is("/answer", "no-old-build")]);
+}
+
+#[test]
+fn confirm_records_a_stronger_test_that_catches_what_the_plan_misses() {
+    let (folder, old) = (Folder::new(SERVER).explaining(), Folder::new(""));
+    let bug = format!("/here/keeper one-in 3 && {ENDS}");
+    [&folder, &old].iter().for_each(|it| it.write("recover", &bug));
+    folder.write_plan(SERVER, KILL);
+    keep_unshrunk(&folder);
+    folder.write("recover", "");
+    expect(folder.line(&format!("confirm kept.toml --old {}", old.root().display())), 0, &[Is("/answer", "fixed")]);
+
+    // Now only a repeated kill shows the bug.
+    folder.write("recover", &format!("mkdir again || {ENDS}"));
+    expect(folder.line(REPLAY), 1, &[Class("crash"), Passed(1)]);
+    expect(folder.line("confirm kept.toml"), 1, &[]);
+}
+
+#[test]
+fn only_a_rename_onto_the_same_file_replaces_a_missing_event() {
+    let swap = |how: &str| format!("mkdir made 2>&- && touch data; [ -e data ] || {ENDS}; sleep 0.1; {how}");
+    let waits = "{ on = { fact = 'file-removed', path = 'data' }, within = '1s', do = 'kill', node = 'db' }";
+    let folder = shrunk(&swap("rm data; touch data"), &format!("{KILL}, {waits}"));
+    folder.write("recover", &swap("touch new; mv new data"));
+    expect(folder.run(&["replay", "kept.toml", "--present"]), 0, &[Prints("`file-renamed`")]);
+    folder.write("recover", &swap("rm data; touch new; mv new data").replace("data", "other"));
+    expect(folder.line(REPLAY), 3, &[Passed(0)]);
+    expect(folder.line("confirm kept.toml --runs 1"), 3, &[Is("/answer", "no-pass")]);
+}
+
+#[test]
+fn a_setup_that_fails_voids_the_passes_only_if_it_is_new() {
+    let flaky = SERVER.replace("ready", "setup = '! /here/keeper one-in 3'\nready");
+    for (before, status) in [(flaky.as_str(), 0), (SERVER, 3)] {
+        let folder = Folder::new(&flaky.replace(". /here/recover", "true"));
+        folder.write("recover", ENDS);
+        folder.write_plan(before, KILL);
+        keep_unshrunk(&folder);
+        let line = "confirm kept.toml --system system.toml --runs 24";
+        expect(folder.line(line), status, &[Is("/not_counted/0/build", "new")]);
+    }
+}
+
+#[test]
+fn a_pass_needs_only_the_variables_that_the_test_mentions() {
+    let folder = Folder::new("");
+    folder.write("check.sh", "[ -z \"$CACHE_MODE\" ]");
+    let mut test = folder.command(&["test", "--seed", "1", "--", "sh", "check.sh"]);
+    expect(Folder::finish(test.env("CACHE_MODE", "lazy").env("UNREAD", "yes")), 1, &[]);
+    let replay = "replay target/reenact/faults-1.toml --present --seeds 1";
+    expect(folder.line(replay), 3, &[Lacked(&["variable", "CACHE_MODE"])]);
+    folder.write("check.sh", "true");
+    expect(Folder::finish(folder.command(&Vec::from_iter(replay.split(' '))).env("CACHE_MODE", "lazy")), 0, &[]);
+}
+
+#[test]
+fn a_system_file_in_a_cargo_project_reaches_its_target_and_notices_changes() {
+    let folder = Folder::new("");
+    for directory in ["tests", "target/debug"] {
+        fs::create_dir_all(folder.path(directory)).unwrap();
+    }
+    let system = SERVER.replace("/here/recover", "/here/target/debug/server") + "without = ['aimed-faults']";
+    for (name, text) in [("Cargo.toml", ""), ("tests/db.toml", &system), ("target/debug/server", ENDS)] {
+        folder.write(name, text);
+    }
+    expect(folder.line("run tests/db.toml --seed 1"), 1, &[Class("crash")]);
+    folder.write("target/debug/server", "");
+    expect(folder.run(&["replay", "target/reenact/faults-1.toml"]), 5, &[Prints("/here/target/debug/server")]);
+}

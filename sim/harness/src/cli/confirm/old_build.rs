@@ -1,0 +1,84 @@
+//! Finds the build from before a fix, and measures a plan's regression test on it.
+
+use std::{ops::ControlFlow, path::Path, time::Instant};
+
+use super::{Args, RUNS_DEFAULT};
+use crate::{
+    any::AnyPlan,
+    cli::{
+        campaign::{interrupt, pool::Pool, save},
+        input::Refused,
+        output,
+        regression_plan::RegressionPlan,
+        regression_test::{measure, run_in_order},
+    },
+    plan::measured::MeasuredTest,
+};
+
+/// The build from before the fix.
+pub struct OldBuild {
+    /// The failing plan, with this build's system file, images and release directories.
+    pub plan: AnyPlan,
+    pool: Pool,
+}
+
+/// Determines the build from before the fix: the directory or executable that `--old` names, or else the system file,
+/// images and releases that the saved plan names. Returns `None` if there is no `--old`, and these are the same as in
+/// the new build.
+pub fn old_build(
+    plan: &AnyPlan,
+    new: &AnyPlan,
+    pool: Pool,
+    old_path: Option<&Path>,
+) -> Result<Option<OldBuild>, Refused> {
+    let plan = AnyPlan { recorded: None, ..plan.clone() };
+    let build = |plan: AnyPlan, pool: Pool| Some(OldBuild { pool: pool.with_directory_listing(&plan), plan });
+    let Some(path) = old_path else {
+        return Ok(if plan.to_string() == new.to_string() { None } else { build(plan, pool) });
+    };
+
+    // A plan with a system file moves to another directory. Any other plan runs in another executable.
+    let refused = |why: &str| Refused(format!("--old: {} {why}", path.display()));
+    let path = path.canonicalize().map_err(|error| refused(&format!("cannot be read: {error}")))?;
+    match plan.system.typed.in_directory(&plan, &path) {
+        Some(moved) if path.is_dir() => Ok(build(moved, pool)),
+        Some(_) => Err(refused("is not a directory; name a copy of the directory of the system file")),
+        None if path.is_dir() => Err(refused("is a directory; name an earlier build of this program")),
+        None => Ok(build(plan, Pool { other_executable: Some(Box::leak(path.into_boxed_path())), ..pool })),
+    }
+}
+
+impl OldBuild {
+    /// Returns a pool that leaves 55% of the remaining time to the new build, which needs at least as many runs.
+    pub fn limited_pool(&self) -> Pool {
+        let deadline = self.pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) * 11 / 20);
+        Pool { deadline, confirm_failures: false, ..self.pool }
+    }
+
+    /// Chooses and measures a regression test, and adds it to the file of the `saved` plan. Returns `None` if the plan
+    /// does not fail on this build.
+    pub fn measure_and_record(&self, saved: &AnyPlan, args: &Args) -> anyhow::Result<Option<MeasuredTest>> {
+        let pool = self.limited_pool();
+        let own = RegressionPlan { plan: self.plan.clone(), ..RegressionPlan::pinned(saved) };
+        let mut failure = None;
+        // The second run of a failure collects its story, which names the suspected steps.
+        run_in_order(&own, Pool { confirm_failures: true, ..pool }, &[saved.seed], "on the old build", &mut |done| {
+            failure = Some(done.result).filter(|result| own.is_reproduced_by(&result.verdict));
+            ControlFlow::Continue(())
+        })?;
+        let Some(failure) = failure else { return Ok(None) };
+        let measured = measure::measure(pool, &self.plan, &failure, args.runs.unwrap_or(RUNS_DEFAULT))?;
+        let Some(test) = measured.filter(|_| !interrupt::happened()) else { return Ok(None) };
+
+        let mut text = std::fs::read_to_string(&args.file)?;
+        saved.write_test(&test, &mut text);
+        output::hint(&if saved.system.typed.parse(saved.system, &text).is_err() {
+            "the failure rate was not saved; delete the outdated `[recorded.test]` from the plan".to_owned()
+        } else if let Err(error) = save::write_atomically(&args.file, &text) {
+            format!("the failure rate was not saved: {error:#}")
+        } else {
+            format!("added the failure rate to {}", args.file.display())
+        });
+        Ok(Some(test))
+    }
+}

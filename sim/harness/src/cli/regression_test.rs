@@ -1,0 +1,165 @@
+//! Runs a saved failure's regression test with many seeds, for `replay` and `confirm`.
+//!
+//! A minimal plan explains a bug well, but often fails with few seeds. So `measure` looks for a stronger variant while
+//! the buggy build is still there, and records how often it fails. That rate decides a later build's number of seeds.
+
+pub mod measure;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    ops::ControlFlow,
+    sync::Arc,
+};
+
+use crate::{
+    any::AnyPlan,
+    cli::{
+        campaign::pool::{FinishedJob, NOT_REPEATABLE, Pool},
+        fix_confidence::Sightings,
+        output::progress,
+        regression_plan::RegressionPlan,
+        worker::Job,
+    },
+    plan::measured::MeasuredTest,
+    result::RunResult,
+    run::RUN_TIMEOUT,
+    verdict::Class,
+};
+
+/// The accepted chance that a regression test passes although its bug is back.
+pub const MISS_CHANCE: f64 = 0.01;
+
+/// The most seeds that a regression replay runs for one plan, besides the plan's own.
+pub const SEEDS_MAX: u64 = 100;
+
+/// The number of passes that a plan without a failure rate needs.
+const PASSES_WITHOUT_RATE: u64 = 10;
+
+/// The number of seeds with which a test gets to meet an event that replaces a missing one.
+const REPLACEMENT_SEEDS: usize = 2;
+
+/// What to do about a test that fails too rarely, or has no rate.
+pub const WEAK_TEST_REMEDY: &str = "`shrink` the plan on a build that has the bug, with a larger --budget";
+
+/// The test for a saved failure, ready to run on one build.
+#[derive(Clone)]
+pub struct RegressionTest {
+    /// The test's plan, with the conditions that a pass must meet.
+    pub regression: RegressionPlan,
+    /// The test's results on the build with the bug.
+    pub measured: Option<Arc<MeasuredTest>>,
+}
+
+impl RegressionTest {
+    /// Combines the `saved` plan's measurement with `regression`, which comes from [`AnyPlan::regression_test`].
+    pub fn new(saved: &AnyPlan, regression: RegressionPlan) -> Self {
+        Self { regression: RegressionPlan { is_sampled: true, ..regression }, measured: saved.measured.clone() }
+    }
+
+    /// Returns the recorded failure rate.
+    pub fn rate(&self) -> Option<Sightings> {
+        self.measured.as_deref().map(Sightings::from)
+    }
+
+    /// Returns the number of passes after which the bug would have shown, except with [`MISS_CHANCE`].
+    pub fn passes_needed(&self) -> u64 {
+        self.rate().map_or(PASSES_WITHOUT_RATE, |rate| rate.passes_needed(MISS_CHANCE))
+    }
+
+    /// Returns the seeds that failed on the build with the bug. After a small edit, they are the likeliest to fail.
+    pub fn failed_seeds(&self) -> Vec<u64> {
+        self.measured.iter().flat_map(|measured| &measured.failed).copied().collect()
+    }
+
+    /// Returns the seeds that the measurement did not use.
+    pub fn fresh_seeds(&self) -> impl Iterator<Item = u64> + use<> {
+        self.regression.other_seeds().skip(self.rate().map_or(0, |rate| rate.seeds as usize))
+    }
+
+    /// Returns `count` seeds, but at most [`SEEDS_MAX`], with the likeliest to fail first.
+    pub fn likeliest_seeds(&self, count: u64) -> Vec<u64> {
+        self.failed_seeds().into_iter().chain(self.fresh_seeds()).take(count.min(SEEDS_MAX) as usize).collect()
+    }
+
+    /// Whether the setup also failed with some seeds on the build with the bug.
+    pub fn has_flaky_setup(&self) -> bool {
+        self.measured.as_ref().is_some_and(|measured| measured.setup_fails)
+    }
+
+    /// Aims the test at the event that a fix has put in the place of an awaited one, such as a rename in place of a
+    /// removal. This happens only if the awaited event is missing with as many seeds as would have shown the bug.
+    /// Returns a line for the user if the test changed.
+    pub fn follow_replaced_event(&mut self, pool: Pool) -> io::Result<Option<String>> {
+        let plan = self.regression.plan.clone();
+        let backend = plan.system.backend;
+        let all_steps = (1..=plan.body.steps.len()).collect();
+        if self.passes_needed() > SEEDS_MAX
+            || self.measured.is_none()
+            || backend.with_replaced_event(&plan, &all_steps).is_none()
+        {
+            return Ok(None);
+        }
+
+        let seeds = self.likeliest_seeds(self.passes_needed());
+        let missed = steps_always_missed(&self.regression, pool, &seeds)?;
+        if let Some((description, plan)) = backend.with_replaced_event(&plan, &missed) {
+            let replaced = RegressionPlan { plan, ..self.regression.clone() };
+            if steps_always_missed(&replaced, pool, &seeds[..REPLACEMENT_SEEDS.min(seeds.len())])?.is_empty() {
+                self.regression = replaced;
+                return Ok(Some(format!("an awaited event no longer occurs, so the test waits for {description}\n")));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the needed steps that have no effect with any of the seeds. There are none if a run fails.
+fn steps_always_missed(regression: &RegressionPlan, pool: Pool, seeds: &[u64]) -> io::Result<BTreeSet<usize>> {
+    let mut always: BTreeSet<usize> = (1..=regression.plan.body.steps.len()).collect();
+    run_in_order(regression, Pool { confirm_failures: false, ..pool }, seeds, "for a missing event", &mut |done| {
+        let missed = regression.missed_steps(&done.result);
+        always.retain(|step| missed.iter().any(|idle| idle.step == *step));
+        stop_if(always.is_empty())
+    })?;
+    Ok(always)
+}
+
+/// Runs a plan with each seed. `on_done` receives the results in the order of `seeds`, so that its conclusion does not
+/// depend on the number of workers. Returns a violation that finished ahead of its turn and was never delivered.
+pub fn run_in_order(
+    regression: &RegressionPlan,
+    pool: Pool,
+    seeds: &[u64],
+    label: &str,
+    on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
+) -> io::Result<Option<FinishedJob>> {
+    let bar = progress::spinner();
+    bar.set_message(label.to_owned());
+    let mut out_of_order = BTreeMap::new();
+    let mut next = seeds.iter().peekable();
+    pool.run(seeds.iter().map(|seed| Job::new(*seed, &regression.with_seed(*seed))), |done| {
+        bar.inc(1);
+        out_of_order.insert(done.number, done);
+        while let Some(done) = next.peek().and_then(|seed| out_of_order.remove(*seed)) {
+            next.next();
+            on_done(done)?;
+        }
+        ControlFlow::Continue(())
+    })?;
+    bar.finish_and_clear();
+    Ok(out_of_order.into_values().find(|done| done.result.verdict.class.is_violation()))
+}
+
+/// Tells the pool to stop if `is_done`.
+pub fn stop_if(is_done: bool) -> ControlFlow<()> {
+    if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+}
+
+/// Whether the system started, but the run ended without a verdict before the plan's steps began.
+pub fn fails_in_setup(result: &RunResult) -> bool {
+    result.verdict.class == Class::Harness
+        && ![NOT_REPEATABLE, RUN_TIMEOUT].contains(&result.verdict.check.as_str())
+        && result.stats.steps > 0
+        && result.stats.began_ns == 0
+}

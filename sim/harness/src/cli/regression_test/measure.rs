@@ -1,0 +1,177 @@
+//! Finds the variant of a failing plan that fails most often, and measures its failure rate.
+//!
+//! The winner of a comparison was often lucky. So the recorded rate comes from other seeds than those that chose it.
+
+use std::{collections::BTreeSet, io, time::Instant};
+
+use super::{MISS_CHANCE, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_in_order, stop_if};
+use crate::{
+    any::{AnyPlan, StrongerPlan},
+    cli::{
+        campaign::pool::{FinishedJob, Pool},
+        fix_confidence::Sightings,
+        output::{any_failure, counted},
+        regression_plan::{RegressionPlan, may_hide_failure},
+    },
+    plan::{Needs, Recorded, measured::MeasuredTest},
+    result::RunResult,
+};
+
+/// A measurement ends after this many failures. More would save a regression replay only a seed or two.
+const FAILURES_WANTED: usize = 10;
+
+/// A measurement ends after this many seeds. A test that needs more is too weak for [`SEEDS_MAX`] anyway.
+pub const MEASURED_SEEDS_MAX: usize = 150;
+
+/// The comparison gives this many seeds at a time to the variant that looks best, for at most `TURNS_MAX` turns.
+const SEEDS_PER_TURN: usize = 2;
+const TURNS_MAX: usize = 24;
+
+/// A variant wins at once if its [`Candidate::score`] reaches this, as after 4 failures of 4, or 5 of 6.
+const WINNING_SCORE: f64 = 0.8;
+
+/// Whether commands measure this plan. The runs of a system without a system file are cheap, and its plans state their
+/// triggers, so it has no need.
+pub fn applies_to(plan: &AnyPlan) -> bool {
+    plan.system.needs_system_file && !any_failure::skips_experiments()
+}
+
+/// Chooses and measures the regression test for `plan`, whose run gave `failure`, with at most `seeds_max` seeds. Returns
+/// `None` if the pool's deadline left no time for a single one.
+pub fn measure(pool: Pool, plan: &AnyPlan, failure: &RunResult, seeds_max: usize) -> io::Result<Option<MeasuredTest>> {
+    let pool = Pool { confirm_failures: false, collect_report: false, spot_check_one_in: 0, ..pool };
+    let itself = StrongerPlan { plan: plan.clone(), round: None };
+    let mut variants = vec![itself.clone()];
+    variants.extend(plan.system.backend.stronger_plans(plan, failure));
+    let mut candidates: Vec<_> = variants.into_iter().map(|variant| Candidate::new(variant, plan, failure)).collect();
+
+    let halfway = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) / 2);
+    let winner = compare(Pool { deadline: halfway, ..pool }, &mut candidates)?;
+
+    let mut chosen = Candidate::new(candidates[winner].variant.clone(), plan, failure);
+    let seeds: Vec<u64> = chosen.regression.other_seeds().take(seeds_max.min(MEASURED_SEEDS_MAX)).collect();
+    chosen.run(pool, &seeds, "measuring the failure rate")?;
+    if winner > 0 && chosen.is_usable(&candidates[0]) && !chosen.test.failed.is_empty() {
+        chosen.test.stronger = Some(chosen.variant.plan.knobs_and_steps());
+    } else if winner > 0 {
+        chosen = Candidate::new(itself, plan, failure);
+        chosen.run(pool, &seeds, "measuring the failure rate")?;
+    }
+
+    if chosen.test.stronger.is_none() {
+        chosen.narrow_needs(plan, failure);
+    }
+    chosen.test.setup_fails |= candidates.iter().any(|candidate| candidate.test.setup_fails);
+    Ok(Some(chosen.test).filter(|test| test.seeds > 0))
+}
+
+/// Returns the line that tells the user how reliable the regression test is.
+pub fn summary_line(test: Option<&MeasuredTest>) -> String {
+    let Some(test) = test else {
+        return "no time was left to measure the failure rate; --budget gives more time\n".to_owned();
+    };
+    let subject = if test.stronger.is_some() { "a stronger variant of the plan" } else { "the plan" };
+    let rate = format!("{subject} fails with {} of {}", test.failed.len(), counted(test.seeds, "other seed"));
+    match Sightings::from(test).passes_needed(MISS_CHANCE) {
+        needed @ ..=SEEDS_MAX => format!("{rate}, so a regression test needs {needed}\n"),
+        _ => format!("{rate}, which is too weak for a regression test; {WEAK_TEST_REMEDY}\n"),
+    }
+}
+
+/// Returns the index of the candidate that fails most often. The first one is the plan itself, and wins a tie.
+fn compare(pool: Pool, candidates: &mut [Candidate<'_>]) -> io::Result<usize> {
+    let best = |candidates: &[Candidate<'_>], failures_min: usize| {
+        let eligible = candidates.iter().enumerate().filter(|(_, candidate)| {
+            candidate.is_usable(&candidates[0]) && candidate.test.failed.len() >= failures_min
+        });
+        eligible.min_by(|(_, one), (_, other)| other.score().total_cmp(&one.score())).map_or(0, |(index, _)| index)
+    };
+    let mut seeds = candidates[0].regression.other_seeds().skip(MEASURED_SEEDS_MAX);
+    for _ in 0..TURNS_MAX {
+        let index = best(candidates, 0);
+        if candidates.len() == 1 || pool.is_over() || candidates[index].is_decisive() {
+            break;
+        }
+        let turn: Vec<u64> = seeds.by_ref().take(SEEDS_PER_TURN).collect();
+        candidates[index].run(pool, &turn, "comparing regression tests")?;
+    }
+    Ok(best(candidates, 1))
+}
+
+/// A possible regression test, with its results so far.
+struct Candidate<'a> {
+    variant: StrongerPlan,
+    regression: RegressionPlan,
+    /// The failure to reproduce.
+    failure: &'a RunResult,
+    test: MeasuredTest,
+    /// The other checkers that reported a violation, or that rejected a run because it may hide the failure.
+    other_checks: BTreeSet<String>,
+}
+
+impl<'a> Candidate<'a> {
+    fn new(variant: StrongerPlan, original: &AnyPlan, failure: &'a RunResult) -> Self {
+        let saved = AnyPlan {
+            recorded: Some(Recorded::of(&failure.verdict, "")),
+            failure_details: failure.failure_details().cloned().map(Into::into),
+            needs: Some(Needs { steps: BTreeSet::new(), ..original.needs_from_run(failure) }.into()),
+            ..variant.plan.clone()
+        };
+        let needs = (1..=variant.round.unwrap_or(variant.plan.body.steps.len())).collect();
+        Self {
+            regression: RegressionPlan { is_sampled: true, ..RegressionPlan::pinned(&saved) },
+            test: MeasuredTest { needs, round: variant.round, ..MeasuredTest::default() },
+            variant,
+            failure,
+            other_checks: BTreeSet::new(),
+        }
+    }
+
+    /// Estimates the failure rate hopefully, so that an untried variant gets a turn before a mediocre one gets more.
+    fn score(&self) -> f64 {
+        (self.test.failed.len() as f64 + 1.0) / (self.test.seeds as f64 + 1.5)
+    }
+
+    /// Whether the comparison can end, given that this candidate leads it.
+    fn is_decisive(&self) -> bool {
+        let failures = self.test.failed.len();
+        failures >= FAILURES_WANTED || (failures > SEEDS_PER_TURN && self.score() >= WINNING_SCORE)
+    }
+
+    /// Whether the variant shows no kind of problem that the `original` plan lacks. Another bug would make it fail on a
+    /// fixed build.
+    fn is_usable(&self, original: &Self) -> bool {
+        self.other_checks.is_subset(&original.other_checks)
+    }
+
+    fn run(&mut self, pool: Pool, seeds: &[u64], label: &str) -> io::Result<()> {
+        // A failure that finished ahead of its turn would bias the rate, so it is dropped.
+        run_in_order(&self.regression.clone(), pool, seeds, label, &mut |done| {
+            self.add(done);
+            stop_if(self.test.failed.len() >= FAILURES_WANTED)
+        })
+        .map(drop)
+    }
+
+    fn add(&mut self, FinishedJob { number: seed, mut result, .. }: FinishedJob) {
+        self.test.seeds += 1;
+        self.test.setup_fails |= fails_in_setup(&result);
+        if self.regression.is_reproduced_by(&result.verdict) && result.confirmed_parts == self.failure.confirmed_parts {
+            self.test.failed.insert(seed);
+            self.narrow_needs(&self.regression.with_seed(seed), &result);
+            return;
+        }
+        self.regression.validate_pass(&mut result);
+        let is_other_violation =
+            result.verdict.class.is_violation() && result.verdict.check != self.failure.verdict.check;
+        if is_other_violation || may_hide_failure(&result) {
+            self.other_checks.insert(result.verdict.check);
+        }
+    }
+
+    /// Drops the steps that had no effect in a failing run from those that a pass needs.
+    fn narrow_needs(&mut self, plan: &AnyPlan, result: &RunResult) {
+        let effective = Needs { round: self.test.round, ..plan.needs_from_run(result) }.steps_within_round();
+        self.test.needs.retain(|step| effective.contains(step));
+    }
+}
