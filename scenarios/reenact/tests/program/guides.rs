@@ -25,10 +25,7 @@ const DATE: &str = "2026-12-01T23:00:00Z";
 
 /// Options in the pages, each with a cheaper one for the tests. A reader needs the larger budgets, but they change only
 /// numbers in the output. The tests use the options of the page when they write it.
-const CHEAPER: [(&str, &str); 2] = [
-    ("-o lost.toml --budget 1m", "-o lost.toml --budget 20s"),
-    ("--old ../before --runs 30", "--old ../before --runs 12"),
-];
+const CHEAPER: [(&str, &str); 1] = [("-o lost.toml --budget 1m", "-o lost.toml --budget 40s")];
 
 /// The pages that a test follows.
 const PAGES: [&str; 19] = [

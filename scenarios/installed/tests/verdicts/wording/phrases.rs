@@ -122,7 +122,6 @@ pub const FILES_OF_DB: &str = "The files of `db`";
 pub const FILES_OF_OTHER: &str = "The files of `other`";
 
 // For `needs`.
-pub const NO_EFFECTIVE_FAULT: &str = "no fault of the plan did anything";
 pub const SEEDS_IGNORED: &str = "seeds ignored";
 pub const LAST_PLAN_STAYS: &str = "the last plan of its cause";
 
