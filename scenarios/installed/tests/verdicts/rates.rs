@@ -5,7 +5,7 @@ use std::fs;
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{Class, Is, Lacked, Passed, Prints},
+        Sign::{Class, Doubt, Is, Lacked, Passed, Prints},
         expect,
     },
 };
@@ -29,8 +29,12 @@ fn shrunk(recover: &str, steps: &str) -> Folder {
 
 /// Saves the first failure of the folder's `plan.toml` as `kept.toml`, without a rate.
 fn keep_unshrunk(folder: &Folder) {
-    expect(folder.line("fuzz --plan plan.toml --seeds 1..8 --jobs 1 --no-shrink --corpus target/c"), 1, &[]);
-    let failure = fs::read_dir(folder.path("target/c/failures")).unwrap().next().unwrap().unwrap().path();
+    let fuzz = |seed: &u64| {
+        folder.line(&format!("fuzz --plan plan.toml --seeds {seed}..{seed} --no-shrink --corpus target/{seed}"))
+    };
+    let seed = (1..9).find(|seed| fuzz(seed).status == 1).expect("the bug is frequent");
+    let failure =
+        fs::read_dir(folder.path(&format!("target/{seed}/failures"))).unwrap().next().unwrap().unwrap().path();
     fs::copy(failure.join("original.toml"), folder.path("kept.toml")).unwrap();
 }
 
@@ -61,7 +65,7 @@ fn confirm_records_a_stronger_test_that_catches_what_the_plan_misses() {
 
     // Now only a repeated kill shows the bug.
     folder.write("recover", &format!("mkdir again || {ENDS}"));
-    expect(folder.line(REPLAY), 1, &[Class("crash"), Passed(1)]);
+    expect(folder.line(REPLAY), 1, &[Class("crash"), Class("pass")]);
     expect(folder.line("confirm kept.toml"), 1, &[]);
 }
 
@@ -73,7 +77,7 @@ fn only_a_rename_onto_the_same_file_replaces_a_missing_event() {
     folder.write("recover", &swap("touch new; mv new data"));
     expect(folder.run(&["replay", "kept.toml", "--present"]), 0, &[Prints("`file-renamed`")]);
     folder.write("recover", &swap("rm data; touch new; mv new data").replace("data", "other"));
-    expect(folder.line(REPLAY), 3, &[Passed(0)]);
+    expect(folder.line(REPLAY), 3, &[Doubt("no-pass")]);
     expect(folder.line("confirm kept.toml --runs 1"), 3, &[Is("/answer", "no-pass")]);
 }
 
@@ -85,7 +89,7 @@ fn a_setup_that_fails_voids_the_passes_only_if_it_is_new() {
         folder.write("recover", ENDS);
         folder.write_plan(before, KILL);
         keep_unshrunk(&folder);
-        let line = "confirm kept.toml --system system.toml --runs 24";
+        let line = "confirm kept.toml --system system.toml --runs 30";
         expect(folder.line(line), status, &[Is("/not_counted/0/build", "new")]);
     }
 }

@@ -45,13 +45,15 @@ pub fn measure(pool: Pool, plan: &AnyPlan, failure: &RunResult, seeds_max: usize
     variants.extend(plan.system.backend.stronger_plans(plan, failure));
     let mut candidates: Vec<_> = variants.into_iter().map(|variant| Candidate::new(variant, plan, failure)).collect();
 
-    let halfway = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) / 2);
-    let winner = compare(Pool { deadline: halfway, ..pool }, &mut candidates)?;
+    // The measurement gets two thirds of the time, because an uncertain rate makes every later replay longer.
+    let deadline = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) * 2 / 3);
+    let winner = compare(Pool { deadline, ..pool }, &mut candidates)?;
 
     let mut chosen = Candidate::new(candidates[winner].variant.clone(), plan, failure);
+    chosen.test.needs.clone_from(&candidates[winner].test.needs);
     let seeds: Vec<u64> = chosen.regression.other_seeds().take(seeds_max.min(MEASURED_SEEDS_MAX)).collect();
     chosen.run(pool, &seeds, "measuring the failure rate")?;
-    if winner > 0 && chosen.is_usable(&candidates[0]) && !chosen.test.failed.is_empty() {
+    if winner > 0 && chosen.is_usable(&candidates[0]) {
         chosen.test.stronger = Some(chosen.variant.plan.knobs_and_steps());
     } else if winner > 0 {
         chosen = Candidate::new(itself, plan, failure);
