@@ -136,7 +136,7 @@ pub trait Backend: Sync {
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
 
     /// After a failure of the user's own test suite, adds test cases to `needs`, the conditions that a later pass must
-    /// meet. The later run must then really pass those cases, rather than skip them. It also adds the variables that the
+    /// meet. The later run must then really pass those cases, rather than skip them. It also adds variables that the
     /// test reads.
     fn add_test_needs(&self, _plan: &AnyPlan, _result: &RunResult, _needs: &mut Needs) {}
 

@@ -275,7 +275,7 @@ struct ConfirmResults {
     caveats: String,
     /// Whether there is an old build or a recorded rate to compare with.
     has_baseline: bool,
-    /// Whether the setup fails with some seeds on the old build. Such runs of the new build then do not void the others.
+    /// Whether the setup fails with some seeds on the old build. Such runs of the new build then void no others.
     has_flaky_setup: bool,
     /// The number of passes that a recorded rate requires.
     passes_min: u64,

@@ -187,7 +187,7 @@ fn last_certain_step(steps: &[Step<Action>]) -> u64 {
     certain.last().copied().unwrap_or(0)
 }
 
-/// Returns a variant in which the first of the `missed` steps that waits for a file operation, and its repetitions, wait
+/// Returns a variant in which the first of the `missed` steps that waits for a file operation, and its repeats, wait
 /// for a rename onto the same file. It comes with a description of that event.
 ///
 /// A fix often replaces a removal or a rewrite with a rename. Without such a rename, the buggy code may simply not have

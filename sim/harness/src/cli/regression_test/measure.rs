@@ -36,7 +36,7 @@ pub fn applies_to(plan: &AnyPlan) -> bool {
     plan.system.needs_system_file && !any_failure::skips_experiments()
 }
 
-/// Chooses and measures the regression test for `plan`, whose run gave `failure`, with at most `seeds_max` seeds. Returns
+/// Chooses and measures the regression test for `plan`, whose run gave `failure`, with up to `seeds_max` seeds. Returns
 /// `None` if the pool's deadline left no time for a single one.
 pub fn measure(pool: Pool, plan: &AnyPlan, failure: &RunResult, seeds_max: usize) -> io::Result<Option<MeasuredTest>> {
     let pool = Pool { confirm_failures: false, collect_report: false, spot_check_one_in: 0, ..pool };
