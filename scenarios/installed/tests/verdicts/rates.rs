@@ -65,7 +65,8 @@ fn confirm_records_a_stronger_test_that_catches_what_the_plan_misses() {
 
     // Now only a repeated kill shows the bug.
     folder.write("recover", &format!("mkdir again || {ENDS}"));
-    expect(folder.line(REPLAY), 1, &[Class("crash"), Class("pass")]);
+    let found = expect(folder.line(REPLAY), 1, &[]);
+    assert_eq!([found.count("crash"), found.count("pass")], [1, 1], "{found}");
     expect(folder.line("confirm kept.toml"), 1, &[]);
 }
 

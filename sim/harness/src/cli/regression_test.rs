@@ -39,7 +39,7 @@ const PASSES_WITHOUT_RATE: u64 = 10;
 /// The number of seeds with which a test gets to meet an event that replaces a missing one.
 const REPLACEMENT_SEEDS: usize = 2;
 
-/// What to do about a test that fails too rarely, or has no rate.
+/// The advice for a test that fails too rarely, or has no rate.
 pub const WEAK_TEST_REMEDY: &str = "`shrink` the plan on a build that has the bug, with a larger --budget";
 
 /// The test for a saved failure, ready to run on one build.
