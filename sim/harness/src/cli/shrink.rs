@@ -164,7 +164,12 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
 fn progress_line(shrunk: &ShrunkPlan, original_steps: usize) -> String {
     let steps = shrunk.plan.body.steps.len();
     let attempts = counted(shrunk.attempts, "attempt");
-    let left = format!("{steps} of {} left after {attempts}", counted(original_steps as u64, "step"));
+    // Aiming a fault at an event can add a step.
+    let left = if steps > original_steps {
+        format!("{steps} steps after {attempts}")
+    } else {
+        format!("{steps} of {} left after {attempts}", counted(original_steps as u64, "step"))
+    };
     if interrupt::happened() {
         format!("{left}; interrupted, so a smaller plan may exist")
     } else if shrunk.is_done {

@@ -69,7 +69,8 @@ pub fn run(
         report_run(args, pool, replayed, &mut own_run)?;
     } else if !args.json {
         let file = inline(&replayed.file.to_string_lossy()).to_string();
-        output::print(&format!("{file}:\n{}", replayed.regression.difference_lines()));
+        let title = if runs.assess().status == exit::PASSED { format!("pass: {file}") } else { format!("{file}:") };
+        output::print(&format!("{title}\n{}", replayed.regression.difference_lines()));
     }
     if passes == 0 || !fails_in_setup(&own_run.result) {
         own_run.number = replayed.plan.seed;
