@@ -18,20 +18,20 @@ use self::output::{ELLIPSIS, refreshed};
 use crate::{documents::repository, read, write};
 
 /// Lets `cargo reenact` start the tested program by its path, as cargo does.
-const CARGO: &str = r#"cargo() { test "$1" = reenact && shift && CARGO_MANIFEST_DIR=. "$(command -v reenact)" "$@"; }"#;
+const CARGO: &str = r#"cargo() {
+    if [ "$1" != reenact ]; then env -u CARGO_TARGET_DIR cargo "$@"; return; fi
+    shift && CARGO_MANIFEST_DIR=. "$(command -v reenact)" "$@"
+}"#;
 
 /// The date that `init` and `test` write. With the present one, the runs of a page would differ from day to day.
 const DATE: &str = "2026-12-01T23:00:00Z";
 
-/// Options in the pages, each with a cheaper one for the tests. A reader needs the larger budgets, but they change only
-/// numbers in the output. The tests use the options of the page when they write it.
-const CHEAPER: [(&str, &str); 1] = [("-o lost.toml --budget 1m", "-o lost.toml --budget 40s")];
-
 /// The pages that a test follows.
-const PAGES: [&str; 19] = [
+const PAGES: [&str; 20] = [
     "README.md",
     "docs/application.md",
     "docs/campaigns.md",
+    "docs/cargo.md",
     "docs/clients.md",
     "docs/clusters.md",
     "docs/compose.md",
@@ -66,8 +66,8 @@ impl Shell<'_> {
         let mut text = String::new();
         for part in format!("\n{block}").split("\n$ ").skip(1) {
             let (command, shown) = part.split_once('\n').unwrap_or((part, ""));
-            let cheaper = CHEAPER.iter().fold(command.to_owned(), |line, (shown, used)| line.replace(shown, used));
-            let output = self.run(if self.writes_pages { command } else { &cheaper });
+            // The output must not depend on the load of the host.
+            let output = self.run(&command.replace("reenact shrink ", "reenact shrink --budget 60m "));
             let shows_output = shown.lines().any(|line| line != ELLIPSIS);
             assert!(self.status == 0 || shows_output || self.writes_pages, "`{command}` fails:\n{output}");
             let present = match refreshed(shown, &output) {
@@ -229,6 +229,13 @@ fn the_shop_goes_from_its_failure_to_a_confirmed_fix() {
 #[ignore = "slow: it needs pytest"]
 fn a_flaky_test_goes_from_its_failure_to_a_confirmed_fix() {
     follow("docs/tests.md");
+}
+
+#[test]
+#[ignore = "slow: it builds tokio"]
+fn a_cargo_project_keeps_its_failure_as_a_test() {
+    // This workspace has already downloaded tokio.
+    follow_with(&["docs/cargo.md"], &[("CARGO_NET_OFFLINE", Path::new("true"))]);
 }
 
 #[test]
