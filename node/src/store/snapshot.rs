@@ -176,6 +176,8 @@ struct Inner {
     env: Env,
     options: Options,
     state: Mutex<State>,
+    /// Held during a run of the collector.
+    collecting: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -254,7 +256,9 @@ impl Manager {
         env.disk.create_dir(&dir).await.map_err(|error| Error::io("create", &dir, error))?;
         let parent = dir.rsplit_once('/').map_or("", |(parent, _)| parent);
         env.disk.sync_dir(parent).await.map_err(|error| Error::io("sync", parent, error))?;
-        let manager = Manager { inner: Arc::new(Inner { env, options, state: Mutex::default() }) };
+        let manager = Manager {
+            inner: Arc::new(Inner { env, options, state: Mutex::default(), collecting: Default::default() }),
+        };
         let names = manager.names().await?;
         for name in names.iter().filter(|name| name.ends_with(".tmp") || name.ends_with(".clone")) {
             let stem = name.strip_suffix(".tmp").or(name.strip_suffix(".clone")).unwrap_or(name);

@@ -117,17 +117,9 @@ fn files() -> Vec<Case> {
         violates("nothing-left-at-rest", "kept-without-use", "the collector keeps an unused snapshot", |run| {
             registered(run, 1, "generating");
             deregistered(run, 1, "generating");
-            for _ in 0..4 {
-                run.fact(1, wanted(true)).fact(1, snapshot::Fact::Collected { idle: 0, removed: 0 });
-            }
-        }),
-        passes("nothing-left-at-rest", "two runs of the collector had listed the snapshot while it was used", |run| {
-            registered(run, 1, "generating");
-            deregistered(run, 1, "generating");
             for _ in 0..2 {
                 run.fact(1, wanted(true)).fact(1, snapshot::Fact::Collected { idle: 0, removed: 0 });
             }
-            run.simulator(0, SimulatorEvent::AtRest {});
         }),
         passes("nothing-left-at-rest", "the use ended after the collector had listed the snapshot", |run| {
             registered(run, 1, "generating");

@@ -75,11 +75,14 @@ fn remove_unless_durable(listed: &Listed, durable: Option<Key>, reason: &'static
 }
 
 /// Checks all snapshots once. Returns the number of deleted ones.
+///
+/// Runs never overlap, so each one sees everything that happened before the previous one ended.
 pub async fn collect(manager: &Manager, view: &dyn PeerView) -> Result<u64, Error> {
     let env = &manager.inner.env;
     if point!(env.points, site::BEFORE_COLLECT).await.is_some() {
         return Ok(0);
     }
+    let _collecting = manager.inner.collecting.lock().await;
     let age_limit = manager.inner.options.age_limit;
     let (mut idle, mut removed) = (0, 0);
     for listed in manager.list().await? {

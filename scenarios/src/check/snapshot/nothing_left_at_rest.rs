@@ -36,9 +36,6 @@ pub const NOTHING_LEFT_AT_REST: CheckSpec<Store> = CheckSpec {
     make: || Box::new(NothingLeft::default()),
 };
 
-/// The runs of the collector that may be in progress at once: the periodic one, and two that a plan has asked for.
-const OVERLAPPING_RUNS: u32 = 3;
-
 #[derive(Default)]
 struct NothingLeft {
     stores: SortedVectorMap<NodeId, StoreView>,
@@ -49,9 +46,9 @@ struct NothingLeft {
 struct StoreView {
     files: SortedVectorMap<String, Name>,
     registered: SortedVectorMap<(Key, String), i64>,
-    /// Snapshots whose use has ended recently, and how many runs of the collector have ended since. A run may have
-    /// listed them before.
-    released: SortedVectorMap<Key, u32>,
+    /// Snapshots whose use has ended since the collector last finished. Its runs never overlap, so only the current
+    /// one can have listed them as used.
+    released: SortedVectorSet<Key>,
     /// Applied snapshots, and how often the collector has run since.
     applied: SortedVectorMap<Key, u32>,
     alive: bool,
@@ -101,12 +98,12 @@ impl Check<Store> for NothingLeft {
                 }
                 snapshot::Fact::Deregistered { region, term, index, purpose } => {
                     *store.registered.entry(((*region, *term, *index), purpose.as_str().to_owned())).or_default() -= 1;
-                    store.released.insert((*region, *term, *index), 0);
+                    store.released.insert((*region, *term, *index));
                 }
                 snapshot::Fact::CollectWanted { region, term, index, registered: true, .. } => {
                     let key = (*region, *term, *index);
                     let is_used = store.registered.iter().any(|((other, _), count)| *other == key && *count > 0);
-                    if !is_used && !store.released.contains_key(&key) {
+                    if !is_used && !store.released.contains(&key) {
                         let detail = format!(
                             "{} keeps the snapshot of region {region} with term {term} and index {index} for a use \
                              that has ended",
@@ -123,8 +120,7 @@ impl Check<Store> for NothingLeft {
                 }
                 snapshot::Fact::Collected { .. } => {
                     store.applied.values_mut().for_each(|collections| *collections += 1);
-                    store.released.values_mut().for_each(|collections| *collections += 1);
-                    store.released.retain(|_, collections| *collections < OVERLAPPING_RUNS);
+                    store.released.clear();
                 }
                 _ => {}
             },
