@@ -198,6 +198,24 @@ fn unknown_to_survivors() -> Vec<Case> {
         violates("acknowledged-writes-survive", "lost-though-held", "a survivor knew of the rollback", move |run| {
             commits_after_a_rollback(run, &[1]);
         }),
+        passes("state-machine-safety", "another entry takes the place of a lost rollback", move |run| {
+            commits_after_a_rollback(run, &[1, 2]);
+            run.applied(3, 6, 6, put(1, "a", 10, Some("x")));
+            run.appended(3, 7, 7, 7, 200).applied(3, 7, 7, put(1, "b", 12, Some("z")));
+        }),
+        violates("state-machine-safety", "entries-differ", "an entry before a lost rollback changes", move |run| {
+            commits_after_a_rollback(run, &[1, 2]);
+            run.applied(3, 6, 6, put(1, "a", 10, Some("other")));
+        }),
+        passes("election-safety", "a term after a lost rollback occurs again", move |run| {
+            run.elected(2, 7, 7);
+            commits_after_a_rollback(run, &[1, 2]);
+            run.elected(3, 7, 6);
+        }),
+        violates("election-safety", "two-leaders", "the term before a lost rollback occurs again", move |run| {
+            commits_after_a_rollback(run, &[1, 2]);
+            run.elected(3, 6, 6);
+        }),
         passes("peers-have-stores", "only lost stores knew of the peer on the deleted store", |run| {
             let put = |store: u64, state: &'static str| {
                 let (address, release) = ("a".into(), "8.1.0".into());
@@ -252,6 +270,21 @@ fn ends() -> Vec<Case> {
             let (outcome, cause) = ("failed".into(), "the time limit has passed".into());
             run.fact(0, Placement::RecoveryEnded { outcome, step: 3, cause });
         }),
+        passes(check, "a recovery waits in vain for a store that is lost meanwhile", |run| {
+            second_loss(run);
+            runs_out_of_time(run);
+        }),
+        violates(check, "gave-up", "the store that is lost meanwhile has reported", |run| {
+            second_loss(run);
+            run.fact(0, Placement::RecoveryReportAccepted { store: 2, step: 1, peers: 1 });
+            runs_out_of_time(run);
+        }),
+        violates(check, "gave-up", "the recovery after a second loss fails, too", |run| {
+            second_loss(run);
+            runs_out_of_time(run);
+            recovery_begins(run, 4);
+            stage(run, "exit-force-leader", 5, "the time limit has passed");
+        }),
         violates(check, "not-ended", "the run ends before the recovery", |run| {
             recovery_begins(run, 1);
             run.simulator(0, SimulatorEvent::ConvergeEnded { reasons: Vec::new() });
@@ -265,6 +298,20 @@ fn ends() -> Vec<Case> {
             run.simulator(0, SimulatorEvent::ConvergeEnded { reasons: Vec::new() });
         }),
     ]
+}
+
+/// Store 2 is lost during the recovery from the loss of store 1.
+fn second_loss(run: &mut RunBuilder) {
+    two_writes(run);
+    stores_lost(run, &[1]);
+    run.kill(2).simulator(2, SimulatorEvent::DiskWiped {});
+}
+
+fn runs_out_of_time(run: &mut RunBuilder) {
+    let cause = "the time limit has passed";
+    stage(run, "exit-force-leader", 2, cause);
+    stage(run, "failed", 3, cause);
+    run.fact(0, Placement::RecoveryEnded { outcome: "failed".into(), step: 3, cause: cause.into() });
 }
 
 /// Region 1 has only its peer on store 3 left.
@@ -359,6 +406,22 @@ fn leaders() -> Vec<Case> {
             recovers(run);
             run.wait_ms(11_000).simulator(0, SimulatorEvent::Healed {}).wait_ms(9_000);
             run.fact(3, Fact::CommitForwarded { region: 1, peer: 13, term: 7, index: 7 }).committed(3, 7, 7);
+        }),
+        passes("force-leader-commits", "a force leader commits only in the recovery after a second loss", |run| {
+            second_loss(run);
+            force_leader_entered(run);
+            run.simulator(0, SimulatorEvent::Healed {}).wait_ms(11_000).committed(3, 7, 6);
+            run.fact(0, Placement::RecoveryStoreFailed { store: 2 });
+            recovery_begins(run, 4);
+            force_leader_entered(run);
+            run.fact(3, Fact::CommitForwarded { region: 1, peer: 13, term: 7, index: 7 });
+        }),
+        violates("force-leader-commits", "commits-nothing", "the recovery knows of the second loss", |run| {
+            second_loss(run);
+            run.fact(0, Placement::RecoveryStoreFailed { store: 2 });
+            recovery_begins(run, 4);
+            force_leader_entered(run);
+            run.simulator(0, SimulatorEvent::Healed {}).wait_ms(11_000).committed(3, 7, 7);
         }),
         passes("force-leader-commits", "a force leader commits at once", |run| {
             two_writes(run);

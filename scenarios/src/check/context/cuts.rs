@@ -50,6 +50,8 @@ pub struct Cuts {
     failed_stores: SortedVectorSet<StoreId>,
     /// The processes of failed stores. They may still run, but their data does not count.
     failed_nodes: SortedVectorSet<NodeId>,
+    /// The stores that the last recovery counted on, and that have lost their disks since it began.
+    later_losses: SortedVectorSet<StoreId>,
     had_force_leader: SortedVectorSet<RegionId>,
     /// The indexes of the entries that rolled back a merge, by source.
     rollbacks: SortedVectorSet<(RegionId, u64)>,
@@ -63,7 +65,7 @@ pub struct Cut {
     pub from: u64,
     /// The last entry of the force leader.
     pub last_index: u64,
-    /// The term of the force leader.
+    /// The term of the force leader. After a lost rollback, the first term that the source may repeat.
     pub term: u64,
     /// The epoch of the region at the force leader. Newer epochs are lost.
     pub epoch: Epoch,
@@ -124,6 +126,11 @@ impl Cuts {
     /// Whether an unsafe recovery declared the store failed.
     pub fn is_failed_store(&self, store: StoreId) -> bool {
         self.failed_stores.contains(&store)
+    }
+
+    /// The stores that were lost after the last recovery began. It waits for them in vain.
+    pub(crate) fn later_losses(&self) -> impl Iterator<Item = &StoreId> {
+        self.later_losses.iter()
     }
 
     /// Whether a region ever had a force leader.
@@ -209,14 +216,20 @@ impl Cuts {
                 let rollback = self.rollbacks.range((*source, *commit)..(*source, u64::MAX)).next();
                 if let Some(&(_, index)) = rollback {
                     mark!(points, site::ROLLBACK_IS_LOST);
-                    self.cut(event.node, *source, Some(index), (*commit, 0), reference);
+                    // The survivor has the entry that prepared the merge, so only later terms can occur again.
+                    let prepared_in = self.committed.get(source).and_then(|committed| committed.terms.get(*commit));
+                    let term = prepared_in.map_or(0, |term| term + 1);
+                    self.cut(event.node, *source, Some(index), (*commit, term), reference);
                 }
             }
             Body::Node(Fact::Region(region::Fact::MergeRolledBack { region, index, .. })) if survives => {
                 self.rollbacks.insert((*region, *index));
             }
             Body::Node(Fact::Recovery(fact)) => self.recovery(event.node, fact, reference, points),
+            Body::Node(Fact::Placement(placement::Fact::RecoveryBegun { .. })) => self.later_losses.clear(),
             Body::Simulator(SimulatorEvent::DiskWiped {}) => {
+                let stores = self.nodes.iter().filter(|(_, node)| **node == event.node).map(|(store, _)| *store);
+                self.later_losses.extend(stores.filter(|store| !self.failed_stores.contains(store)));
                 self.failed_nodes.remove(&event.node);
                 self.forget_data(event.node);
             }

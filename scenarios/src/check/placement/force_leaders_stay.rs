@@ -3,6 +3,9 @@
 //! The placement driver may need several attempts until all regions that need a force leader have one. In the meantime,
 //! a force leader must not step down because of the plan. A force leader commits the entries that all surviving voters
 //! have. So it must soon commit its own first entry, regardless of what learners do.
+//!
+//! If another store is lost during the recovery, only the force leaders of the next recovery must commit. The loss can
+//! block a region without a peer on that store, too: a voter's snapshot may have to wait for a neighbour to catch up.
 
 use failpoints::mark;
 use node::{
@@ -107,6 +110,9 @@ impl Check<Store> for ForceLeaderCommits {
                 self.waiting.retain(|(node, _), _| *node != event.node)
             }
             _ => {}
+        }
+        if context.cuts().later_losses().next().is_some() {
+            self.waiting.clear();
         }
         let Some(healed_ns) = self.healed_ns else {
             let waits = |(_, since): &(PeerId, u64)| event.time_ns.saturating_sub(*since) > BOUND_NS;

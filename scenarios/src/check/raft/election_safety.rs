@@ -23,7 +23,7 @@ pub const ELECTION_SAFETY: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "A region elects at most one leader in each term.",
     source: "Ongaro's thesis, figure 3.2, Election Safety",
-    topics: &[Topic::Raft, Topic::Recovery],
+    topics: &[Topic::Raft, Topic::Region, Topic::Recovery],
     make: || Box::new(ElectionSafety::default()),
 };
 

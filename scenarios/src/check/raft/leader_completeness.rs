@@ -19,7 +19,7 @@ pub const LEADER_COMPLETENESS: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "The log of a new leader reaches every entry that was committed in an earlier term.",
     source: "Ongaro's thesis, figure 3.2, Leader Completeness",
-    topics: &[Topic::Raft, Topic::Committed, Topic::Recovery],
+    topics: &[Topic::Raft, Topic::Committed, Topic::Region, Topic::Recovery],
     make: || Box::new(LeaderCompleteness::default()),
 };
 

@@ -29,7 +29,7 @@ pub const LOG_MATCHING: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "If two peers have an entry with the same index and term, their logs are the same up to this entry.",
     source: "Ongaro's thesis, figure 3.2, Log Matching",
-    topics: &[Topic::RaftLog, Topic::Appended, Topic::Recovery],
+    topics: &[Topic::RaftLog, Topic::Appended, Topic::Region, Topic::Recovery],
     make: || Box::new(LogMatching::default()),
 };
 

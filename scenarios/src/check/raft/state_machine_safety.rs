@@ -19,7 +19,7 @@ pub const STATE_MACHINE_SAFETY: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "All peers of a region apply the same entry at the same index.",
     source: "Ongaro's thesis, figure 3.2, State Machine Safety",
-    topics: &[Topic::Applied, Topic::Recovery],
+    topics: &[Topic::Applied, Topic::Region, Topic::Recovery],
     make: || Box::new(StateMachineSafety::default()),
 };
 

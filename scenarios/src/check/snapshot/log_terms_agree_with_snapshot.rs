@@ -28,7 +28,7 @@ pub const LOG_TERMS_AGREE_WITH_SNAPSHOT: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "After a restart, the log of a peer agrees with the snapshot or state that the peer starts from.",
     source: "tikv#12618",
-    topics: &[Topic::RaftLog, Topic::Raft, Topic::Applied, Topic::Recovery],
+    topics: &[Topic::RaftLog, Topic::Raft, Topic::Applied, Topic::Region, Topic::Recovery],
     make: || Box::new(LogTermsAgree::default()),
 };
 
