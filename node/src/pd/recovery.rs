@@ -116,14 +116,16 @@ pub(super) struct Recovery {
 pub(super) type AllocateIds<'a> = &'a mut dyn FnMut() -> Option<(RegionId, PeerId)>;
 
 impl Recovery {
-    /// Starts without a recovery. The next step number follows `step`. The last recovery may have
-    /// finished.
+    /// Starts without a recovery. `step` is the last saved step, or 0.
+    ///
+    /// The end of a recovery takes a step number that no store receives, and stores recognize the next recovery by this
+    /// gap. So a recovery that the restart may have ended takes one, too.
     pub(super) fn resume(step: u64, has_finished: bool, redispatch: Duration, points: Points) -> Recovery {
         Recovery {
             points,
             redispatch,
             stage: if has_finished { Stage::Finished } else { Stage::Idle },
-            step,
+            step: step + u64::from(step > 0 && !has_finished),
             stores: StoreSets::default(),
             reports: SortedVectorMap::new(),
             dispatched: SortedVectorMap::new(),

@@ -51,7 +51,7 @@ use crate::{
     env::BoxFuture,
     pd,
     raftlog::RaftLog,
-    region::{End, PeerId, Region, RegionId},
+    region::{End, PeerId, Region, RegionId, StoreId},
     wire::{kv::Reason, peer::PeerMessage},
 };
 
@@ -128,6 +128,8 @@ pub struct RaftLoop {
     safe_point: u64,
     /// The newest step of an unsafe recovery.
     recovery_step: RecoveryStep,
+    /// The stores to ask about a region that the placement driver has forgotten. The stale check updates them.
+    stores_to_ask: Arc<Mutex<Vec<StoreId>>>,
     limits: QueueLimits,
 }
 
@@ -169,6 +171,7 @@ impl RaftLoop {
             stopping: false,
             safe_point: 0,
             recovery_step: RecoveryStep::default(),
+            stores_to_ask: Arc::default(),
             limits: QueueLimits::default(),
         }
     }

@@ -131,6 +131,8 @@ failpoints::sites! {
         MERGE_TARGET_WAS_NEVER_CREATED: Mark = "merge-target-was-never-created";
         /// The target of a merge was never created on this store, and has been merged itself.
         MERGE_TARGET_IS_GONE: Mark = "merge-target-is-gone";
+        /// A stale peer hears of its region's merge from a store on which it knows no member.
+        ANOTHER_STORE_REPORTS_A_MERGE: Mark = "another-store-reports-a-merge";
         /// The source of a merge hears of it while the store has a peer of the target without data.
         MERGE_TARGET_HAS_NO_DATA: Mark = "merge-target-has-no-data";
         /// The target of a merge is destroyed while its source waits for the target's snapshot.
@@ -156,6 +158,8 @@ failpoints::sites! {
         LOST_PEER_WAS_ADDED_LATE: Mark = "lost-peer-was-added-late";
         /// The same, and the peer is a voter that its store has removed.
         REMOVED_VOTER_WAS_ADDED_LATE: Mark = "removed-voter-was-added-late";
+        /// An unsafe recovery finds a force leader that an earlier one has left behind.
+        FORCE_LEADER_OF_AN_EARLIER_RECOVERY: Mark = "force-leader-of-an-earlier-recovery";
         /// The region has changed, so a demotion was applied without effect.
         DEMOTION_HAD_NO_EFFECT: Mark = "demotion-had-no-effect";
         /// A force leader has several learners to remove and no voter to demote.

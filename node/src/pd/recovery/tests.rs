@@ -70,7 +70,7 @@ impl TestCluster {
         tiflash: &[StoreId],
     ) -> TestCluster {
         let mut cluster = TestCluster {
-            recovery: Recovery::resume(7, false, Duration::from_secs(60), Points::default()),
+            recovery: Recovery::resume(6, false, Duration::from_secs(60), Points::default()),
             now: 0,
             peers: live.iter().map(|&store| (store, Vec::new())).collect(),
             facts: Vec::new(),

@@ -12,7 +12,7 @@ use super::Peer;
 use crate::{
     cache, defects,
     env::Instant,
-    region::Peer as PeerMeta,
+    region::{Peer as PeerMeta, PeerId, StoreId},
     store::{
         fact::raft::Fact,
         poll_context::{PeerRequest, PollContext},
@@ -26,13 +26,19 @@ use crate::{
 /// the lease, because the old leader has given it up.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
+/// The peer id in a question to a store. No peer has it, so only a store that has removed its peer answers.
+const ANY_PEER: PeerId = 0;
+
 impl Peer {
     /// Handles a message from a peer on another store.
     pub fn on_message(&mut self, ctx: &mut PollContext, message: PeerMessage) {
         if message.to.id != self.me.id {
             return;
         }
-        if self.is_from_removed_peer(ctx, &message) {
+        let is_from_a_store =
+            message.from.id == ANY_PEER && matches!(message.extra, Some(ExtraMessage::RegionMerged(_)));
+        mark!(ctx.env.points, site::ANOTHER_STORE_REPORTS_A_MERGE, is_from_a_store);
+        if !is_from_a_store && self.is_from_removed_peer(ctx, &message) {
             return;
         }
         if let Some(bytes) = message.raft {
@@ -218,6 +224,16 @@ impl Peer {
             if peer.id != self.me.id {
                 self.send_extra(ctx, *peer, ExtraMessage::CheckStalePeer(Nothing {}));
             }
+        }
+    }
+
+    /// Asks the stores on which this peer knows no member whether its region was merged. The region may have replaced
+    /// all its members before the merge, and only the stores of the last ones have a record of it. The answer names the
+    /// target, so the raft loop can keep this peer for as long as the target may need it.
+    pub(crate) fn ask_if_merged(&self, ctx: &mut PollContext, stores: &[StoreId]) {
+        for &store in stores.iter().filter(|&&store| store != self.me.store && self.region.peer_on(store).is_none()) {
+            let to = PeerMeta { id: ANY_PEER, store, ..PeerMeta::default() };
+            self.send_extra(ctx, to, ExtraMessage::CheckStalePeer(Nothing {}));
         }
     }
 

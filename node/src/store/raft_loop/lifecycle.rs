@@ -31,7 +31,7 @@ use crate::{
     },
     wire::{
         peer::PeerMessage,
-        placement::{Reason, Version},
+        placement::{Reason, StoreState, Version},
     },
 };
 
@@ -390,9 +390,11 @@ impl RaftLoop {
         let peer = self.peers.get_mut(&id).expect("the caller has checked that it exists");
         let Some(known) = known else {
             // For a moment, the placement driver may not know a region that exists. An
-            // uninitialized peer has no data to lose.
+            // uninitialized peer has no data to lose, but any other peer needs proof of a merge.
             peer.unknown_to_pd += 1;
-            if !peer.region.is_initialized() && peer.unknown_to_pd >= UNKNOWN_MAX {
+            if peer.region.is_initialized() {
+                peer.ask_if_merged(&mut self.ctx, &self.stores_to_ask.lock());
+            } else if peer.unknown_to_pd >= UNKNOWN_MAX {
                 mark!(self.ctx.env.points, site::REGION_OF_A_NEW_PEER_IS_GONE);
                 self.start_destroy(id, "stale");
             }
@@ -421,12 +423,18 @@ impl RaftLoop {
         }
         for (id, me) in missing {
             let (pd, mailbox) = (self.services.pd.clone(), self.ctx.mailbox.clone());
+            let stores_to_ask = self.peers[&id].region.is_initialized().then(|| self.stores_to_ask.clone());
             self.ctx.env.spawn("stale-check", async move {
                 let known = match pd.region_by_id(id).await {
                     Ok(located) => Some(Box::new(located.region)),
                     Err(error) if error.reason() == Some(Reason::RegionNotFound) => None,
                     Err(_) => return,
                 };
+                if let Some(stores_to_ask) = stores_to_ask.filter(|_| known.is_none()) {
+                    let Ok(stores) = pd.all_stores().await else { return };
+                    let live = stores.iter().filter(|store| store.state() != StoreState::Tombstone);
+                    *stores_to_ask.lock() = live.map(|store| store.id).collect();
+                }
                 mailbox.send(StoreMsg::RegionFromPd(id, me, known));
             });
         }

@@ -55,9 +55,16 @@ impl RaftLoop {
             return;
         }
         self.ctx.env.emit(Fact::PlanReceived { store, step });
+        // A recovery waits for every store in every step, so a gap in the numbers means that it was given up. Its force
+        // leaders may wait for voters that have been lost since, and then this store would never report again.
+        let was_given_up = step > self.recovery_step.number + 1;
         for (&id, peer) in &mut self.peers {
             if peer.closing.is_none() {
                 peer.abandon_recovery(&self.ctx);
+                if was_given_up {
+                    mark!(self.ctx.env.points, site::FORCE_LEADER_OF_AN_EARLIER_RECOVERY, peer.is_force_leader());
+                    peer.step_down_force_leader(&self.ctx);
+                }
                 // A hibernated peer would not notice that its leader is gone.
                 peer.wake(&self.ctx, "recovery");
                 self.busy.push_back(id);
