@@ -24,10 +24,12 @@
 //! | `splits` | stores that learn about a split late |
 //! | `stores` | stores that join and leave |
 //! | `recovery` | unsafe recovery |
+//! | `divergence` | unsafe recovery of regions that lag in different ways |
 //! | `releases` | upgrades and rollbacks |
 
 pub mod cached;
 pub mod commands;
+pub mod divergence;
 pub mod elections;
 pub mod facts;
 pub mod failpoints;

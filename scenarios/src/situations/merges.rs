@@ -3,7 +3,7 @@
 use harness::Stream;
 
 use super::{focus::Focus, step_group::*};
-use crate::plan::{Action, FilterAction, Keep, Key, Keys, MessageKind, Nanos, On, knobs};
+use crate::plan::{Action, Cluster, FilterAction, Keep, Key, Keys, MessageKind, Nanos, On, builder::restart, knobs};
 
 /// A store learns that a merge is prepared, and then misses its commit and further changes of the target.
 pub fn missed_merge(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
@@ -98,4 +98,30 @@ pub fn merge_behind_a_snapshot(focus: &Focus<'_>, stream: &mut Stream) -> Option
     // The placement driver first gives the new peer its vote.
     let merge = (ms(stream.range(50..=500)), Action::Merge { key: source, into: Some(target) });
     Some(StepGroup { steps, then: vec![(applied, vec![merge])] })
+}
+
+/// While a store is cut off, a region moves all its replicas to spare stores, and ends in a merge there. So none of the
+/// peers that the store knows has heard of the merge.
+pub fn merge_on_other_stores(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
+    let (old, ms) = (focus.shuffled_stores(stream), Nanos::millis);
+    let new: Vec<_> = (old.len() + 1..=2 * old.len()).map(|number| Cluster::store(number as u64)).collect();
+    // No other step splits at these keys. The new half of a split is the left one.
+    let [target, key] = ["w1", "w2"].map(Key::new);
+    let mut steps: Steps = new.iter().map(|node| (ms(0), restart(node, None))).collect();
+    steps.push((ms(0), Action::Split { key: target.clone() }));
+    steps.push((ms(300), Action::TransferLeader { key: key.clone(), to: old.last()?.clone() }));
+    // The stores need almost a second to join.
+    let (gone_ms, pause_ms) = (1_000, stream.range(300..=500));
+    let mut at_ms = gone_ms;
+    for (from, to) in old.iter().zip(&new) {
+        if Some(from) == old.last() {
+            steps.push((ms(at_ms - 100), Action::TransferLeader { key: key.clone(), to: new[0].clone() }));
+        }
+        steps.push((ms(at_ms), Action::ReplacePeer { key: key.clone(), from: from.clone(), to: to.clone() }));
+        at_ms += pause_ms;
+    }
+    steps.push((ms(at_ms), Action::Split { key: key.clone() }));
+    steps.push((ms(at_ms + 200), Action::Merge { key, into: Some(target) }));
+    steps.push((ms(gone_ms), Action::Isolate { node: old[0].clone(), lasting: Some(ms(at_ms)) }));
+    Some(steps.into())
 }

@@ -193,6 +193,23 @@ pub const LAST_REPLICAS: Setting = Setting {
     },
 };
 
+/// A few regions with a voter on every store, so that any two neighbours can merge.
+pub const NEIGHBOURS: Setting = Setting {
+    shape: |setup, stream| {
+        setup.cluster.stores = one_of(stream, &[3, 3, 3, 4, 5]);
+        setup.cluster.tiflash = one_of(stream, &[0, 0, 1]);
+        setup.cluster.regions = stream.range(2..=3);
+        setup.workload = few_writes(stream);
+    },
+    tune: |knobs, stream| {
+        // Only a slow placement driver leaves a removed replica missing until the loss.
+        if stream.ratio(1, 2) {
+            fast_placement(knobs, stream);
+        }
+        elections(knobs, stream, &[50, 100]);
+    },
+};
+
 /// Three stores and two TiFlash stores. The placement driver soon replaces a store.
 pub const REMOVALS: Setting = Setting {
     shape: |setup, stream| {

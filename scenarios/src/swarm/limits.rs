@@ -13,7 +13,7 @@
 //! - The placement driver forgets a recovery when it restarts, so no step stops it during one.
 //! - During a recovery, no step removes a replica from a store that stays. Recovery counts the replicas of a region by
 //!   store, as upstream does. It mistakes a removed replica for a voter if the force leader's log no longer contains
-//!   the removal.
+//!   the removal. Only `RecoverDiverged` removes such replicas, because it asks for that before the loss.
 //! - The placement driver checks releases only against the disks of its members. If a store becomes a tombstone, no
 //!   operator starts a wrong release.
 //! - If all stores change their releases, no step changes the release of a single one. The next release might not fit
@@ -67,6 +67,9 @@ pub(super) fn prepare_cluster(plan: &mut Plan, changes: &[TopologyChange]) {
     if has(&[Tombstone, Wipe, Lose]) && plan.knobs.get(knobs::PD_REPLICAS) < 3 {
         plan.knobs.reset(knobs::PD_REPLICAS.name());
     }
+    if has(&[RecoverDiverged]) {
+        plan.knobs.set(knobs::PD_REPLICAS, plan.setup.cluster.stores);
+    }
     let replicas = plan.knobs.get(knobs::PD_REPLICAS);
     let stores = &mut plan.setup.cluster.stores;
     if has(&[Drain, Tombstone, Lose]) {
@@ -85,7 +88,7 @@ pub(super) fn prepare_cluster(plan: &mut Plan, changes: &[TopologyChange]) {
         let lasting = &mut plan.setup.workload.lasting;
         *lasting = (*lasting).max(Nanos::secs(12));
     }
-    if has(&[Recover, RecoverLastReplicas, Tombstone]) {
+    if has(&[Recover, RecoverLastReplicas, RecoverDiverged, Tombstone]) {
         // The placement driver begins these changes only after it notices that the stores are down.
         plan.knobs.set(knobs::PD_STORE_DISCONNECTED, Nanos::secs(1));
     }
@@ -109,7 +112,9 @@ pub(super) fn apply(plan: &Plan, changes: &[TopologyChange], mut groups: Vec<Sch
         let may_stay = |action: &Action| {
             removes_replica(action).is_none_or(|store| recoveries.iter().all(|stores| stores.contains(store)))
         };
-        groups.iter_mut().for_each(|group| group.group.retain(may_stay));
+        let removes_first = changes.contains(&TopologyChange::RecoverDiverged);
+        let others = groups.iter_mut().filter(|group| !(removes_first && group.is_topology_change));
+        others.for_each(|group| group.group.retain(may_stay));
     }
     if let Some(limit) = losses.tiflash_limit_of(plan) {
         for action in groups.iter_mut().flat_map(|group| group.group.actions_mut()) {

@@ -24,6 +24,13 @@ pub(super) fn choose(builder: &mut PlanBuilder, changes: &[TopologyChange]) -> O
         plan.knobs.set(knobs::PD_REPLICAS, stores);
         return Some(merges::merge_behind_a_snapshot);
     }
+    // An upgrade leaves out spare stores.
+    let may_add_spares = plan.setup.cluster.spare == 0 && !changes.contains(&TopologyChange::Upgrade);
+    if stores == 3 && may_add_spares && stream.ratio(2, 3) {
+        plan.setup.cluster.spare = stores;
+        plan.knobs.set(knobs::PD_REPLICAS, stores);
+        return Some(merges::merge_on_other_stores);
+    }
     if stream.ratio(1, 2) {
         return Some(narrow::replaced_while_held);
     }

@@ -139,7 +139,9 @@ fn no_replica_is_removed_from_remaining_stores_during_a_recovery() {
         if given_up.is_empty() {
             continue;
         }
-        for step in &plan.steps {
+        let diverges = |theme: &Theme| theme.changes().contains(&topology::TopologyChange::RecoverDiverged);
+        let removes_first = Theme::of(plan.seed).is_some_and(diverges);
+        for step in plan.steps.iter().skip_while(|step| removes_first && step.action.kind() != "lose") {
             if let Action::RemovePeer { store, .. } = &step.action {
                 assert!(given_up.contains(store), "seed {}: {store:?}", plan.seed);
                 removed += 1;

@@ -78,13 +78,14 @@ const THEMES: &[Theme] = &[
     Theme { setting: settings::REMOVALS, changes: &[Table, Tombstone], ..EMPTY },
     Theme { setting: settings::RESTORES, situations: &["move-learners"], changes: &[Table, Restore], ..EMPTY },
     Theme { setting: settings::UPGRADES, changes: &[Upgrade], ..EMPTY },
+    Theme { setting: settings::NEIGHBOURS, changes: &[Table, RecoverDiverged], ..EMPTY },
 ];
 
 /// Each theme replaces the setting.
 const EMPTY: Theme = Theme { situations: &[], kinds: &[], changes: &[], setting: settings::UPGRADES };
 
 /// After one plan of each theme, this many plans mix everything.
-const MIXED: usize = 6;
+const MIXED: usize = 5;
 
 impl Theme {
     /// The theme of a plan, or `None` if the plan mixes everything. Successive seeds take the

@@ -13,7 +13,7 @@ use crate::{
         builder::{one_of, restart},
     },
     situations::{
-        commands, facts, faults,
+        commands, divergence, facts, faults,
         focus::Focus,
         recovery::{self, lose_and_recover},
         releases,
@@ -44,6 +44,8 @@ pub enum TopologyChange {
     /// Like `Recover`, but a spare store joins, so that the last replicas are on two stores. Only
     /// themes use it.
     RecoverLastReplicas,
+    /// Like `Recover`, but the survivors have missed different parts of merges and splits. Only themes use it.
+    RecoverDiverged,
     /// All stores are restored from snapshots of their volumes.
     Restore,
 }
@@ -74,6 +76,7 @@ impl TopologyChange {
             Self::Lose => "lose",
             Self::Recover => "recover",
             Self::RecoverLastReplicas => "recover-last-replicas",
+            Self::RecoverDiverged => "recover-diverged",
             Self::Restore => "restore",
         }
     }
@@ -90,7 +93,7 @@ impl TopologyChange {
 
     /// Whether the placement driver recovers regions that have lost their majority.
     pub(super) fn recovers(self) -> bool {
-        matches!(self, Self::Recover | Self::RecoverLastReplicas)
+        matches!(self, Self::Recover | Self::RecoverLastReplicas | Self::RecoverDiverged)
     }
 
     /// Whether the change excludes the others for which this is true. These changes take replicas
@@ -192,6 +195,11 @@ pub(super) fn groups(
             RecoverLastReplicas => {
                 (Start::At(Nanos::millis(10)), recovery::recover_last_replicas(focus, false, stream))
             }
+            RecoverDiverged => {
+                let group = divergence::recover_diverged_regions(focus, stream);
+                then = group.then;
+                (between(stream, 500, 2_500), group.steps)
+            }
             Restore => {
                 // The situations of a theme need time before the restore.
                 let least = if schedule.is_undisturbed { last_ms - 500 } else { 1_000 };
@@ -199,7 +207,7 @@ pub(super) fn groups(
             }
         };
         let mut group = match change {
-            Join | Table | Upgrade | RecoverLastReplicas | Restore => steps.into(),
+            Join | Table | Upgrade | RecoverLastReplicas | RecoverDiverged | Restore => steps.into(),
             _ if schedule.is_undisturbed => steps.into(),
             Drain | Tombstone | Wipe | Lose | Recover => {
                 among_other_faults(focus, steps, &mut seed.split("company").stream())
