@@ -151,10 +151,11 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
             Some(rate) => Baseline::Recorded(rate),
             None => old.map_or(Baseline::Missing, |old| Baseline::Build(Box::new(old))),
         };
-        if let Some(note) = note.filter(|_| !args.json) {
-            output::print(&note);
+        if let Some(note) = note.as_ref().filter(|_| !args.json) {
+            output::print(note);
         }
         results = run_test(&test, baseline, pool, args.runs)?;
+        results.caveats.extend(note.filter(|_| args.json));
     }
 
     let conclusion = results.conclusion(&recorded);

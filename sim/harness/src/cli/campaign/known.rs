@@ -200,7 +200,7 @@ pub const SHRINK_FIRST_ADVICE: &str =
 
 /// The `Accept:` line of a report, for a failure that no entry can tell from other bugs.
 const TOO_BROAD_ADVICE: &str =
-    "Accept:    a `known` entry would hide other bugs too, because no message, file or function identifies this one\n";
+    "Accept:    a `known` entry would hide other bugs too, because no step is aimed at a file or a function\n";
 
 /// Formats a `known` entry as a TOML string that the user can paste into the system file.
 fn quoted(entry: &str) -> String {
