@@ -121,3 +121,15 @@ fn a_system_file_in_a_cargo_project_reaches_its_target_and_notices_changes() {
     folder.write("target/debug/server", "");
     expect(folder.run(&["replay", "target/reenact/faults-1.toml"]), 5, &[Prints("/here/target/debug/server")]);
 }
+
+#[test]
+#[ignore = "night: it shrinks a long plan, and compares many seeds"]
+fn the_unshrunk_plan_becomes_the_test_if_it_fails_more_often() {
+    let kills: Vec<String> = (0..16).map(|step| KILL.replace("0s", &format!("{}ms", step * 120))).collect();
+    let folder = shrunk(&format!("/here/keeper one-in 8 && {ENDS}"), &kills.join(", "));
+    // Only a test with many kills shows this bug.
+    folder.write("recover", &format!("echo >>starts; [ $(wc -l <starts) -lt 15 ] || {ENDS}"));
+    expect(folder.line(REPLAY), 1, &[]);
+    folder.write("recover", "");
+    expect(folder.line(REPLAY), 0, &[Is(IS_WEAK, "false")]);
+}

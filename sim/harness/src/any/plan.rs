@@ -196,7 +196,12 @@ impl AnyPlan {
     /// Returns the plan that `test` runs, or `None` if its steps do not suit this plan.
     fn plan_of(&self, test: &MeasuredTest) -> Option<Self> {
         let Some(stronger) = &test.stronger else { return Some(self.clone()) };
-        self.system.typed.parse(self.system, &(self.system.typed.head_text(self) + stronger)).ok()
+        self.with_knobs_and_steps(stronger)
+    }
+
+    /// Returns this plan with another plan's [`Self::knobs_and_steps`], or `None` if they do not suit its system.
+    pub(crate) fn with_knobs_and_steps(&self, text: &str) -> Option<Self> {
+        self.system.typed.parse(self.system, &(self.system.typed.head_text(self) + text)).ok()
     }
 
     /// Prints only the plan's knobs, triggers and steps.

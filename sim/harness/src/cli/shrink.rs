@@ -17,7 +17,7 @@ use std::{
 use indicatif::ProgressBar;
 
 use crate::{
-    any::{AnyPlan, AnySystem, Depth, Search, Systems},
+    any::{AnyPlan, AnySystem, Depth, Search, StrongerPlan, Systems},
     cli::{
         called,
         campaign::{
@@ -122,12 +122,16 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let share = if measure::applies_to(&plan) { MEASURING_TIME_SHARE } else { 0.0 };
     let measuring_time = shrinker.deadline.saturating_duration_since(Instant::now()).mul_f64(share);
     shrinker.deadline -= measuring_time;
+    let uncut = save::uncut_plan_path(&args.file).and_then(|path| input::any_plan_file(systems, &path).ok());
+    let unshrunk = measure::unshrunk_variants(&plan, &first, uncut.as_ref());
     let mut shrunk = shrinker.search(&plan, first, save)?;
     save(&shrunk)?;
     // The cause helps to aim the regression test, so it may take a quarter of that time.
     shrunk.diagnose(&Pool { deadline: Some(deadline - measuring_time * 3 / 4), ..shrinker.pool }, Search::Guess)?;
-    let rate =
-        shrunk.measure(Pool { deadline: Some(deadline.min(Instant::now() + measuring_time * 2)), ..shrinker.pool })?;
+    let rate = shrunk.measure(
+        Pool { deadline: Some(deadline.min(Instant::now() + measuring_time * 2)), ..shrinker.pool },
+        unshrunk,
+    )?;
     save(&shrunk)?;
     let experiments = any_failure::experiments(&shrunk.plan, &shrunk.result, Depth::Until(deadline));
     if let Some(story) = &mut shrunk.result.story {
@@ -219,11 +223,11 @@ pub struct ShrunkPlan {
 impl ShrunkPlan {
     /// Chooses and measures the regression test until the pool's deadline. Returns a line with the result, or an empty
     /// string if this plan needs no such test.
-    pub fn measure(&mut self, pool: Pool) -> std::io::Result<String> {
+    pub fn measure(&mut self, pool: Pool, unshrunk: Vec<StrongerPlan>) -> std::io::Result<String> {
         if !measure::applies_to(&self.plan) || interrupt::happened() {
             return Ok(String::new());
         }
-        self.test = measure::measure(pool, &self.plan_as_saved(), &self.result, measure::MEASURED_SEEDS_MAX)?;
+        self.test = measure::measure(pool, &self.plan_as_saved(), &self.result, unshrunk, measure::MEASURED_SEEDS_MAX)?;
         Ok(measure::summary_line(self.test.as_ref()))
     }
 

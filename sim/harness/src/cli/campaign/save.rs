@@ -69,7 +69,7 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
         Nanos::millis(whole_millis)
     });
     // With a prefix, patterns such as `faults-*.toml` match only the original.
-    let cut = save_cut_plan(out_dir.join(format!("cut-{stem}.toml")), done, build)?;
+    let cut = save_cut_plan(out_dir.join(format!("{CUT_PREFIX}{stem}.toml")), done, build)?;
     let shortest = cut.clone().filter(|_| result.guilty_step().is_some()).unwrap_or_else(|| file("toml"));
     let files = FailureFiles { plan: file("toml"), cut, shortest, report: file("txt"), page, state, hangs_at };
 
@@ -83,6 +83,14 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
         write_atomically(path, state)?;
     }
     Ok(files)
+}
+
+/// The beginning of the name of a cut plan that is saved beside its original.
+const CUT_PREFIX: &str = "cut-";
+
+/// Returns the path of the original plan, if `path` is named like a cut plan.
+pub fn uncut_plan_path(path: &Path) -> Option<PathBuf> {
+    Some(path.with_file_name(path.file_name()?.to_str()?.strip_prefix(CUT_PREFIX)?))
 }
 
 /// Writes a failure's cut plan to `path`, and returns that path. If it has none, removes that of an earlier failure.

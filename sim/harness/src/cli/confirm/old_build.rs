@@ -67,7 +67,7 @@ impl OldBuild {
             ControlFlow::Continue(())
         })?;
         let Some(failure) = failure else { return Ok(None) };
-        let measured = measure::measure(pool, &self.plan, &failure, args.runs.unwrap_or(RUNS_DEFAULT))?;
+        let measured = measure::measure(pool, &self.plan, &failure, Vec::new(), args.runs.unwrap_or(RUNS_DEFAULT))?;
         let Some(test) = measured.filter(|_| !interrupt::happened()) else { return Ok(None) };
 
         let mut text = std::fs::read_to_string(&args.file)?;

@@ -19,6 +19,7 @@ use crate::{
             reader::Reader,
         },
         input,
+        regression_test::measure,
         shrink::{self, Shrinker},
     },
     result::RunResult,
@@ -169,6 +170,7 @@ fn shrink_failure(
     };
 
     let path = failure.dir.join(SHRUNK_PLAN_FILE);
+    let unshrunk = measure::unshrunk_variants(&plan, &first_result, failure.plans().last().map(|(_, plan)| plan));
     let mut write_failed = false;
     let searched = shrinker.search(&plan, first_result, |best| {
         let written = write_shrunk_plan(campaign, &path, best);
@@ -180,7 +182,7 @@ fn shrink_failure(
             if !interrupt::happened() {
                 shrunk
                     .diagnose(&Pool { deadline: Some(Instant::now() + budget), ..shrinker.pool }, Search::Thorough)?;
-                shrunk.measure(Pool { deadline: Some(Instant::now() + budget / 2), ..shrinker.pool })?;
+                shrunk.measure(Pool { deadline: Some(Instant::now() + budget / 2), ..shrinker.pool }, unshrunk)?;
                 write_shrunk_plan(campaign, &path, &shrunk)?;
                 shrunk.write_page(&shrinker.pool, &path, budget)?;
             }

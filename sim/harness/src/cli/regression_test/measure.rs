@@ -2,7 +2,11 @@
 //!
 //! The winner of a comparison was often lucky. So the recorded rate comes from other seeds than those that chose it.
 
-use std::{collections::BTreeSet, io, time::Instant};
+use std::{
+    collections::BTreeSet,
+    io,
+    time::{Duration, Instant},
+};
 
 use super::{MISS_CHANCE, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_in_order, stop_if};
 use crate::{
@@ -10,7 +14,7 @@ use crate::{
     cli::{
         campaign::pool::{FinishedJob, Pool},
         fix_confidence::Sightings,
-        output::{any_failure, counted},
+        output::{self, any_failure, counted},
         regression_plan::{RegressionPlan, may_hide_failure},
     },
     plan::{Needs, Recorded, measured::MeasuredTest},
@@ -30,24 +34,70 @@ const TURNS_MAX: usize = 24;
 /// A variant wins at once if its [`Candidate::score`] reaches this, as after 4 failures of 4, or 5 of 6.
 const WINNING_SCORE: f64 = 0.8;
 
+/// The wall-clock time that a run gets at least, if the deadline allows. A run that takes too long counts as a miss.
+const RUN_TIMEOUT_MIN: Duration = Duration::from_secs(40);
+
 /// Whether commands measure this plan. The runs of a system without a system file are cheap, and its plans state their
 /// triggers, so it has no need.
 pub fn applies_to(plan: &AnyPlan) -> bool {
     plan.system.needs_system_file && !any_failure::skips_experiments()
 }
 
+/// Returns the candidates that come from the `plan` with which shrinking starts, and from the `uncut` plan behind it.
+/// Shrinking removes whatever one seed does not need, but those steps and knobs often make other seeds fail.
+pub fn unshrunk_variants(plan: &AnyPlan, failure: &RunResult, uncut: Option<&AnyPlan>) -> Vec<StrongerPlan> {
+    if !applies_to(plan) {
+        return Vec::new();
+    }
+    let fails_alike =
+        |uncut: &&AnyPlan| uncut.recorded.as_ref().is_some_and(|it| it.matches_fingerprint(&failure.verdict));
+    let mut variants = plan.system.backend.stronger_plans(plan, failure);
+    variants.truncate(1);
+    for plan in uncut.filter(fails_alike).into_iter().chain([plan]) {
+        variants.push(StrongerPlan { plan: plan.clone(), round: None });
+    }
+    variants
+}
+
 /// Chooses and measures the regression test for `plan`, whose run gave `failure`, with up to `seeds_max` seeds. Returns
 /// `None` if the pool's deadline left no time for a single one.
-pub fn measure(pool: Pool, plan: &AnyPlan, failure: &RunResult, seeds_max: usize) -> io::Result<Option<MeasuredTest>> {
-    let pool = Pool { confirm_failures: false, collect_report: false, spot_check_one_in: 0, ..pool };
+pub fn measure(
+    pool: Pool,
+    plan: &AnyPlan,
+    failure: &RunResult,
+    unshrunk: Vec<StrongerPlan>,
+    seeds_max: usize,
+) -> io::Result<Option<MeasuredTest>> {
+    // One very slow seed must not take all the time.
+    let run_timeout = pool.deadline.map_or(pool.run_timeout, |end| {
+        (end.saturating_duration_since(Instant::now()) / 6).max(RUN_TIMEOUT_MIN).min(pool.run_timeout)
+    });
+    let pool = Pool { run_timeout, confirm_failures: false, collect_report: false, spot_check_one_in: 0, ..pool };
     let itself = StrongerPlan { plan: plan.clone(), round: None };
-    let mut variants = vec![itself.clone()];
-    variants.extend(plan.system.backend.stronger_plans(plan, failure));
-    let mut candidates: Vec<_> = variants.into_iter().map(|variant| Candidate::new(variant, plan, failure)).collect();
+    // The time may not suffice for all variants, so each kind gets an early turn.
+    let mut stronger = plan.system.backend.stronger_plans(plan, failure).into_iter();
+    let mut seen = BTreeSet::from([plan.knobs_and_steps()]);
+    let mut candidates = vec![Candidate::new(itself.clone(), plan, failure)];
+    for variant in stronger.next().into_iter().chain(unshrunk).chain(stronger) {
+        // A test runs on the shrunk plan's system, which may have fewer machines.
+        let text = variant.plan.knobs_and_steps();
+        if let Some(adapted) = plan.with_knobs_and_steps(&text)
+            && seen.insert(text)
+        {
+            let adapted = AnyPlan { body: adapted.body, ..plan.clone() };
+            candidates.push(Candidate::new(StrongerPlan { plan: adapted, ..variant }, plan, failure));
+        }
+    }
 
     // The measurement gets two thirds of the time, because an uncertain rate makes every later replay longer.
     let deadline = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) * 2 / 3);
-    let winner = compare(Pool { deadline, ..pool }, &mut candidates)?;
+    let mut seeds = candidates[0].regression.other_seeds().skip(MEASURED_SEEDS_MAX);
+    let mut winner = compare(Pool { deadline, ..pool }, &mut candidates, &mut seeds)?;
+    // A test that has never failed is hardly worth measuring, so the comparison may take another third.
+    if candidates[winner].test.failed.is_empty() {
+        let deadline = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) / 2);
+        winner = compare(Pool { deadline, ..pool }, &mut candidates, &mut seeds)?;
+    }
 
     let mut chosen = Candidate::new(candidates[winner].variant.clone(), plan, failure);
     chosen.test.needs.clone_from(&candidates[winner].test.needs);
@@ -60,6 +110,9 @@ pub fn measure(pool: Pool, plan: &AnyPlan, failure: &RunResult, seeds_max: usize
         chosen.run(pool, &seeds, "measuring the failure rate")?;
     }
 
+    if !chosen.other_checks.is_empty() {
+        output::hint("some seeds of the regression test fail in another way; if that is another bug, fix it too");
+    }
     if chosen.test.stronger.is_none() {
         chosen.narrow_needs(plan, failure);
     }
@@ -81,14 +134,13 @@ pub fn summary_line(test: Option<&MeasuredTest>) -> String {
 }
 
 /// Returns the index of the candidate that fails most often. The first one is the plan itself, and wins a tie.
-fn compare(pool: Pool, candidates: &mut [Candidate<'_>]) -> io::Result<usize> {
+fn compare(pool: Pool, candidates: &mut [Candidate<'_>], seeds: &mut impl Iterator<Item = u64>) -> io::Result<usize> {
     let best = |candidates: &[Candidate<'_>], failures_min: usize| {
         let eligible = candidates.iter().enumerate().filter(|(_, candidate)| {
             candidate.is_usable(&candidates[0]) && candidate.test.failed.len() >= failures_min
         });
         eligible.min_by(|(_, one), (_, other)| other.score().total_cmp(&one.score())).map_or(0, |(index, _)| index)
     };
-    let mut seeds = candidates[0].regression.other_seeds().skip(MEASURED_SEEDS_MAX);
     for _ in 0..TURNS_MAX {
         let index = best(candidates, 0);
         if candidates.len() == 1 || pool.is_over() || candidates[index].is_decisive() {
@@ -107,7 +159,9 @@ struct Candidate<'a> {
     /// The failure to reproduce.
     failure: &'a RunResult,
     test: MeasuredTest,
-    /// The other checkers that reported a violation, or that rejected a run because it may hide the failure.
+    /// Whether a run was rejected because it may hide the failure.
+    may_hide: bool,
+    /// The other checkers that reported a violation.
     other_checks: BTreeSet<String>,
 }
 
@@ -125,6 +179,7 @@ impl<'a> Candidate<'a> {
             test: MeasuredTest { needs, round: variant.round, ..MeasuredTest::default() },
             variant,
             failure,
+            may_hide: false,
             other_checks: BTreeSet::new(),
         }
     }
@@ -141,9 +196,10 @@ impl<'a> Candidate<'a> {
     }
 
     /// Whether the variant shows no kind of problem that the `original` plan lacks. Another bug would make it fail on a
-    /// fixed build.
+    /// fixed build. But one bug often has several symptoms, so a plan that fails with no other seed accepts that risk.
     fn is_usable(&self, original: &Self) -> bool {
-        self.other_checks.is_subset(&original.other_checks)
+        let has_usual_symptoms = self.other_checks.is_subset(&original.other_checks);
+        (original.may_hide || !self.may_hide) && (has_usual_symptoms || original.test.failed.is_empty())
     }
 
     fn run(&mut self, pool: Pool, seeds: &[u64], label: &str) -> io::Result<()> {
@@ -166,7 +222,8 @@ impl<'a> Candidate<'a> {
         self.regression.validate_pass(&mut result);
         let is_other_violation =
             result.verdict.class.is_violation() && result.verdict.check != self.failure.verdict.check;
-        if is_other_violation || may_hide_failure(&result) {
+        self.may_hide |= may_hide_failure(&result);
+        if is_other_violation {
             self.other_checks.insert(result.verdict.check);
         }
     }
