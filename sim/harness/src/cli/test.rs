@@ -6,10 +6,10 @@
 
 mod experiments;
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 #[doc(hidden)]
-pub use self::experiments::{Baseline, Cause, Experiments, Finding, RACE_DELAY_MAX};
+pub use self::experiments::{Baseline, Cause, Diagnosis, Experiments, Finding, RACE_DELAY_MAX};
 use crate::{
     any::{AnyPlan, AnySystem},
     cli::{
@@ -20,7 +20,7 @@ use crate::{
         seeds::Seeds,
         tested::{Paths, TestedSystem},
     },
-    plan::{Nanos, Plan},
+    plan::Plan,
     result::RunResult,
     run::Outcome,
     system::System,
@@ -91,7 +91,7 @@ pub enum Always {
 }
 
 /// Adapts the callback of the released [`run()`] function to [`Experiments`]. That function does not compare the test
-/// with a run outside the simulation first, and does not search for the smallest delays.
+/// with a run outside the simulation first, and does not look for the causes of failures.
 struct CallbackExperiments<S: System> {
     /// Determines why the test failed with every seed, from the first failing run.
     diagnose: fn(&Plan<S>, &Outcome) -> Always,
@@ -108,8 +108,8 @@ impl<S: System> Experiments for CallbackExperiments<S> {
         Some((self.diagnose)(&plan.typed(), &result.clone().into()))
     }
 
-    fn smallest_delays(&self, _: &[&str], _: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
-        BTreeMap::new()
+    fn diagnose(&self, _: &AnyPlan, _: &RunResult, _: &str) -> Diagnosis {
+        Diagnosis::new(Cause::Inconclusive)
     }
 }
 

@@ -20,7 +20,7 @@ use harness::{
         input::Refused,
         interrupt,
         output::counted,
-        test::{Always, Baseline, Cause, Experiments, Finding},
+        test::{Always, Baseline, Cause, Diagnosis, Experiments, Finding},
     },
     failure::ReportedFailure,
     plan::{Nanos, field::quote},
@@ -87,8 +87,6 @@ pub struct Comparison {
     differences: Vec<String>,
     /// For each undelayed run that produced a verdict, the fingerprints of its failures.
     undelayed_failures: Vec<Vec<String>>,
-    /// The fingerprints of the failures in those runs that did not even have short stalls.
-    failures_without_stalls: Vec<String>,
     /// The error message if the native run produced no result.
     native_error: Option<String>,
     /// The wall-clock limit for one simulated run.
@@ -404,9 +402,6 @@ impl Comparison {
     fn store_failures(&mut self, runs: &[UndelayedRun]) {
         for run in runs.iter().filter(|run| !run.result.verdict.class.is_void()) {
             let fingerprints: Vec<_> = run.result.failures.iter().map(|failure| failure.fingerprint.clone()).collect();
-            if run.plan.knobs.get(knobs::STALL) == Nanos::ZERO {
-                self.failures_without_stalls.extend_from_slice(&fingerprints);
-            }
             self.undelayed_failures.push(fingerprints);
         }
     }
@@ -547,38 +542,7 @@ impl Experiments for Comparison {
         self.native_error.clone().map(Always::Unknown)
     }
 
-    fn smallest_delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
-        delays::find_shortest(fingerprints, runs, &self.failures_without_stalls, self.run_timeout)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use harness::{result::SystemNotes, verdict::Verdict};
-
-    use super::*;
-
-    /// Returns an undelayed run that had stalls of this length, and whose verdict has this class.
-    fn run_with(stall: Nanos, class: Class) -> UndelayedRun {
-        let system = SystemFile::parse("test.command = 'x'", ".").expect("the file is valid");
-        let mut plan = Plan::<Installed>::new("faults", 1, system);
-        plan.knobs.set(knobs::STALL, stall);
-        let mut result = RunResult::harness(TEST_CHECKER, "");
-        result.set_verdict(Verdict::new(class, TEST_CHECKER, "it fails", 1, 1, 1));
-        result.notes = SystemNotes::new(&RunNotes { longest_delay_ns: stall.0, ..RunNotes::default() });
-        UndelayedRun { plan, result }
-    }
-
-    #[test]
-    fn only_a_run_without_stalls_shows_that_a_failure_needs_no_delay() {
-        for (first_class, expected) in [(Class::Safety, Nanos::ZERO), (Class::Harness, SHORT_STALL)] {
-            let runs = [run_with(Nanos::ZERO, first_class), run_with(SHORT_STALL, Class::Safety)];
-            let mut comparison = Comparison::default();
-            comparison.store_failures(&runs);
-
-            let (plan, result) = &*runs[1].to_reproduction();
-            let fingerprint = &result.verdict.fingerprint;
-            assert_eq!(comparison.smallest_delays(&[fingerprint], &[(plan, result)])[fingerprint], expected);
-        }
+    fn diagnose(&self, plan: &AnyPlan, result: &RunResult, fingerprint: &str) -> Diagnosis {
+        delays::diagnose(&plan.typed(), result, fingerprint, self.run_timeout)
     }
 }

@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, time::Duration};
 use harness::{
     Plan, RunOptions,
     any::AnyPlan,
-    cli::{interrupt, test::RACE_DELAY_MAX},
+    cli::{
+        interrupt,
+        test::{Cause, Diagnosis, RACE_DELAY_MAX},
+    },
     plan::Nanos,
     result::RunResult,
 };
@@ -47,6 +50,15 @@ impl DelayBounds {
             Some(passes_ns) => (passes_ns * self.fails_ns.min(u64::MAX / passes_ns)).isqrt(),
         }
     }
+}
+
+/// Finds out what the failure with this fingerprint depends on. `result` is the result of `plan`.
+pub fn diagnose(plan: &Plan<Installed>, result: &RunResult, fingerprint: &str, run_timeout: Duration) -> Diagnosis {
+    let runs = [(&AnyPlan::from_typed(plan), result)];
+    let delay = find_shortest(&[fingerprint], &runs, &[], run_timeout).remove(fingerprint);
+    let mut diagnosis = Diagnosis::new(if delay > Some(RACE_DELAY_MAX) { Cause::Timing } else { Cause::Race });
+    diagnosis.delay = delay;
+    diagnosis
 }
 
 /// Searches for the shortest delay that still causes each of the failures in `fingerprints`, by rerunning the failing

@@ -18,7 +18,7 @@ use crate::{
             case::Case,
             text::{BAR, inline},
         },
-        test::{self, Cause, Experiments, Finding, RACE_DELAY_MAX},
+        test::{self, Cause, Experiments, Finding},
     },
     failure::ReportedFailure,
     plan::Nanos,
@@ -95,20 +95,15 @@ impl FailingCases {
         let always_fails = |entry: &FailingCase| {
             baseline.always_failing.contains(&entry.finding.fingerprint) && entry.seeds.len() as u64 == runs
         };
-        let flaky: Vec<&str> = by_fingerprint
-            .iter()
-            .filter(|(_, entry)| !always_fails(entry))
-            .map(|(fingerprint, _)| *fingerprint)
-            .collect();
-        let failed_runs: Vec<_> = failed.iter().map(|run| (&run.plan, &run.done.result)).collect();
-        let delays = experiments.smallest_delays(&flaky, &failed_runs);
         for (fingerprint, entry) in &mut by_fingerprint {
-            entry.delay = entry.delay.or(delays.get(*fingerprint).copied());
-            entry.finding.cause = match entry.delay {
-                _ if always_fails(entry) => Cause::Always,
-                Some(delay) if delay > RACE_DELAY_MAX => Cause::Timing,
-                _ => Cause::Race,
-            };
+            if always_fails(entry) {
+                entry.finding.cause = Cause::Always;
+            } else if let Some(run) = failed.iter().find(|run| run.plan.seed == entry.seeds[0]) {
+                let diagnosis = experiments.diagnose(&run.plan, &run.done.result, fingerprint);
+                entry.finding.cause = diagnosis.cause;
+                entry.finding.why = diagnosis.why;
+                entry.delay = diagnosis.delay;
+            }
         }
 
         let baseline_only =

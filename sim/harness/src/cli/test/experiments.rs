@@ -2,10 +2,10 @@
 //! results.
 //!
 //! The `installed` crate does these runs. Before the seeds, it establishes a *baseline* by comparing simulated runs
-//! without delays against one run outside the simulation. After the seeds, it searches for the shortest delay that
-//! causes each failure.
+//! without delays against one run outside the simulation. After the seeds, it reruns each failure with one source
+//! of variation changed at a time, to find its cause.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::Serialize;
 
@@ -25,9 +25,22 @@ pub trait Experiments: Sync {
     /// failing run.
     fn diagnose_constant_failure(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always>;
 
-    /// Searches for the shortest thread stall that causes each of these failures. Returns the stall's length by
-    /// fingerprint, for those failures where it found one. `runs` are the failing runs of the seeds.
-    fn smallest_delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos>;
+    /// Finds out what the failure with this fingerprint depends on, by rerunning variants of `plan`. `result` is the
+    /// result of that plan, and contains the failure.
+    fn diagnose(&self, plan: &AnyPlan, result: &RunResult, fingerprint: &str) -> Diagnosis;
+}
+
+/// What the reruns of a failing test case showed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// What the failure depends on.
+    pub cause: Cause,
+    /// The shortest thread stall that is known to cause the failure, if stalls matter. Zero if the order of threads
+    /// alone causes it.
+    pub delay: Option<Nanos>,
+    /// A clause that explains the failure, such as the line at which a thread stalls.
+    pub why: Option<String>,
 }
 
 /// The result of comparing simulated runs of a test, without injected delays, against one run outside the simulation.
@@ -74,9 +87,22 @@ pub struct Finding {
 pub enum Cause {
     /// The failure occurs in every run, also outside the simulation.
     Always,
-    /// The failure occurs in some runs, and is not known to need a thread stall longer than [`RACE_DELAY_MAX`].
+    /// The failure depends on the order of threads, and more time does not help.
     Race,
-    /// The failure needs a longer thread stall, so it is a timing assumption that a busy host can break.
+    /// The case passes alone, and fails after another case.
+    EarlierCase,
+    /// The failure depends on the date or the time of day.
+    Clock,
+    /// The failure depends on random numbers, which also decide the order of hash tables.
+    Random,
+    /// The failure depends on the order in which a directory lists its entries.
+    DirectoryOrder,
+    /// The failure depends on which free ports the kernel picks.
+    Port,
+    /// The failure occurs in some runs, and the experiments did not single out a cause.
+    Inconclusive,
+    /// The failure needs a thread stall longer than [`RACE_DELAY_MAX`], so it is a timing assumption that a busy host
+    /// can break.
     Timing,
     /// The failure occurred only in the run outside the simulation.
     OnlyBaseline,
@@ -90,6 +116,13 @@ impl Baseline {
     /// Whether a test case failed in some of the simulated runs that precede the seeds, and passed in others.
     pub(crate) fn has_race(&self) -> bool {
         self.findings.iter().any(|finding| finding.cause == Cause::Race)
+    }
+}
+
+impl Diagnosis {
+    /// Creates a diagnosis without a delay or an explanation.
+    pub fn new(cause: Cause) -> Self {
+        Self { cause, delay: None, why: None }
     }
 }
 
@@ -129,7 +162,13 @@ impl Cause {
     pub(crate) fn heading(self) -> &'static str {
         match self {
             Self::Always => "failures in every run, also without the simulation",
-            Self::Race => "races that need no long delay",
+            Self::Race => "races between threads or processes",
+            Self::EarlierCase => "failures that depend on an earlier case",
+            Self::Clock => "failures that depend on the date or the time of day",
+            Self::Random => "failures that depend on random numbers or the order of a hash table",
+            Self::DirectoryOrder => "failures that depend on the order of a directory's entries",
+            Self::Port => "failures that depend on which free port the kernel picks",
+            Self::Inconclusive => "flaky failures for which the experiments were inconclusive",
             Self::Timing => "timing assumptions that a busy host can break",
             Self::OnlyBaseline => "failures outside the simulation that no seed reproduces",
             Self::OnlySimulated => "differences between the simulation and Linux, which docs/kernel.md lists",
