@@ -76,7 +76,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::{
     checked::{CheckedRun, OpenQuestions},
-    controls::{blame, expected_state, sweeps, symptoms, watchdogs},
+    controls::{blame, expected_state, flakiness, sweeps, symptoms, watchdogs},
     core::Stop,
     parts::disks::PreparedDisks,
     script::ScriptInputs,
@@ -183,6 +183,8 @@ pub struct Job {
     /// The server exits that this run allows, because a control run showed that the server's own watchdog causes them
     /// while a thread is suspended. Each one is identified by its site, which is the last part of its fingerprint.
     watchdogs: Vec<String>,
+    /// The fingerprints of the test failures that this run tolerates, because they are timing assumptions.
+    timing_assumptions: Vec<String>,
     /// Set in a control run that looks for an endless loop: the poll of the event loop at which it abandons the plan.
     final_poll: Option<u64>,
     /// The instructions at which this run stalls no thread, because they access only private memory. An error means
@@ -214,6 +216,7 @@ impl Job {
             expected_state: ExpectedState::default(),
             recovery_ns: None,
             watchdogs: Vec::new(),
+            timing_assumptions: Vec::new(),
             final_poll: None,
             private_places: sharing::private_stall_points(plan, as_ordinary_user, limit),
         };
@@ -235,6 +238,7 @@ impl Job {
             swept: None,
             expected_state,
             watchdogs: self.watchdogs.clone(),
+            timing_assumptions: Vec::new(),
             private_places: self.private_places.clone(),
             ..*self
         }
@@ -316,6 +320,15 @@ pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     hide_secrets(plan, run_with_controls(plan, options, limit))
 }
 
+/// Runs a variant of a standalone test's plan once, without any control runs.
+pub fn run_experiment(plan: &Plan<Installed>, limit: Option<Duration>) -> RunResult {
+    let (result, ()) = users::run_as_root_or_user(|as_ordinary_user| {
+        let run = Job::new(plan, Purpose::Test, as_ordinary_user, limit).run_isolated(plan, &RunOptions::default());
+        (run.unwrap_or_else(|error| CheckedRun::without_verdict(error.check_name(), error.to_string())).result, ())
+    });
+    hide_secrets(plan, result)
+}
+
 /// Hides the values of the plan's secret variables in a result.
 fn hide_secrets(plan: &Plan<Installed>, mut result: RunResult) -> RunResult {
     let mask = secrets::Mask::for_system(&plan.setup);
@@ -391,6 +404,11 @@ fn run_checked(
         if let Some(reseeded) = expected_state::find_reseeded(plan, &run.result, &new_job) {
             let new_reseeded_job = |plan: &_| expected_state::job_with_reseeded(plan, &reseeded, &new_job);
             run = run_awaiting_loops(plan, options, new_reseeded_job);
+        }
+        let accepted = flakiness::accepted_timing_assumptions(plan, &run.result, &|plan| run_experiment(plan, limit));
+        if !accepted.is_empty() {
+            let new_tolerant_job = |plan: &_| Job { timing_assumptions: accepted.clone(), ..new_job(plan) };
+            run = run_awaiting_loops(plan, options, new_tolerant_job);
         }
         run.write_events(options);
         (run.result, run.questions)
@@ -553,6 +571,9 @@ fn resolve_plan(plan: &Plan<Installed>, job: &Job) -> Plan<Installed> {
     let revealed = secrets::revealed(&plan.setup).unwrap_or(plan.setup);
     plan.setup = users::apply_user(revealed, job.as_ordinary_user);
 
+    if let Some(test) = &mut plan.setup.test {
+        test.timing_assumptions.clone_from(&job.timing_assumptions);
+    }
     let limits = &mut plan.setup.limits;
     limits.time = limits.time.min(plan.knobs.get(knobs::TIME));
     if let Some(recovery_ns) = job.recovery_ns {

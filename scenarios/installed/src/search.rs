@@ -259,6 +259,7 @@ impl Planner {
         if let Some(test) = self.system.standalone_test() {
             let mut plan = Plan::new(scenario, seed, self.pick_choices(root, None));
             delays::generate_test_knobs(&mut plan, test, &mut root.split("delays").stream());
+            delays::generate_clock_and_ports(&mut plan, test, &mut root.split("sources").stream());
             return GeneratedPlan { plan, evidence: Ok(Vec::new()) };
         }
 

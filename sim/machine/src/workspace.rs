@@ -96,7 +96,8 @@ impl Workspace {
     /// hides some of the host's directories.
     pub fn for_shell(shell: Shell, is_hidden: fn(&Path) -> bool) -> io::Result<Self> {
         let is_for_shell = true;
-        let copier = Copier::new(is_hidden, is_for_shell);
+        let mut copier = Copier::new(is_hidden, is_for_shell);
+        copier.mounts_large_project = shell.mounts_large_project;
         let selection = copier.select(&shell.project);
         let opened = shell.open(selection)?;
         Ok(Self::new(Environment::Shell(Box::new(opened)), copier))

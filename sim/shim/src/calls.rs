@@ -21,7 +21,7 @@
 use core::fmt;
 
 use crate::{
-    busy, counter, delays,
+    busy, cases, counter, delays,
     kernel::{call, record::Kind, trace::Entry},
     loop_rules::spins,
     prelude::*,
@@ -244,6 +244,7 @@ pub fn handle_syscall(task: &mut Task) -> usize {
     // Each of the remaining steps may let other threads or the harness run.
     busy::after_call(task, result);
     record::report_if_watched(task);
+    cases::after_call(task, result);
     if task.delays.longest_ns != 0 || task.delays.switches {
         delays::after_call(task, result);
     }

@@ -28,7 +28,7 @@ mod decode;
 mod idle;
 mod list;
 pub mod mappings;
-mod preemption;
+pub mod preemption;
 mod ranges;
 mod scratch;
 mod slices;

@@ -49,6 +49,7 @@
 //! | **Scheduling** | |
 //! | `turn` | passes the turn from thread to thread |
 //! | `waits` | blocks a call in simulated time |
+//! | `cases` | notices when a test runner starts a case |
 //! | `counter` | counts jumps, and ends the time slice of a thread that computes |
 //! | `loop_rules` | ends busy loops without the counter, for kernel versions 1 to 3 |
 //! | `busy` | advances time for a process that neither blocks nor makes progress |
@@ -75,6 +76,7 @@ mod breakpoints;
 mod busy;
 mod call_log;
 mod calls;
+mod cases;
 mod counter;
 mod cpu;
 mod deadlines;

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `baseline` | compares simulated runs without delays with one native (unsimulated) run |
 //! | `causes` | explains why a test case fails only under Reenact |
-//! | `delays` | finds the shortest thread delay that makes a test case fail |
+//! | `delays` | diagnoses a failing case, and finds the source line of a race in Python |
 
 mod baseline;
 mod causes;
@@ -219,6 +219,9 @@ impl Args {
         // release did not have.
         if has_known_entries && self.results.is_none() {
             text += &format!("{} = true\n", test::OLD_KNOWN_RULES);
+        }
+        if self.system.is_none() {
+            text += &format!("{} = true\n", test::VARY_TIME);
         }
         for (key, time) in [("timeout", self.timeout), ("delay", self.delay)] {
             if let Some(time) = time {

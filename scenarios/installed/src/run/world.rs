@@ -34,7 +34,7 @@ pub mod workload;
 
 use std::path::{Path, PathBuf};
 
-use harness::{RunOptions, Seed, plan::Nanos, recorder::halt::halt};
+use harness::{Plan, RunOptions, Seed, plan::Nanos, recorder::halt::halt};
 use machine::{
     BootOptions, Program,
     cluster::{Cluster, HostId, ProgramId},
@@ -64,7 +64,9 @@ use super::{
         traffic::Traffic,
     },
 };
-use crate::spec::{SystemFile, defects::SYNCS_DO_NOTHING, dns, kernel, machines::Machines, project_files};
+use crate::spec::{
+    Installed, SystemFile, defects::SYNCS_DO_NOTHING, dns, kernel, knobs, machines::Machines, project_files,
+};
 
 /// The longest simulated time between two polls of the cluster, if nothing requires a shorter interval.
 const IDLE_POLL_INTERVAL: Nanos = Nanos::secs(1);
@@ -374,7 +376,7 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let project_entries = project_entries(&plan.setup)?;
 
     let seed = Seed::new(plan.seed).split("machines");
-    let seeds = Seeds::new(seed.value());
+    let seeds = source_seeds(plan, seed.value());
     let order_seed =
         if kernel::has_separate_streams(&plan.knobs) { Seed::new(seeds.get(Source::ThreadOrder)) } else { seed };
     let stream = &mut order_seed.split("order").stream();
@@ -395,12 +397,34 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     for workload in &machines.system.workloads {
         workload.configure_cluster(machines.system, &mut cluster);
     }
-    cluster.set_date(machines.system.date_ns);
+    let mut date_ns = machines.system.date_ns;
+    if kernel::follows_cases(plan) {
+        cluster.follow_cases(plan.knobs.get(knobs::SECOND_SEED));
+        date_ns += plan.knobs.get(knobs::CLOCK_START).0;
+    }
+    cluster.set_date(date_ns);
     for name in machines.names() {
         cluster.host(name)?;
     }
     cluster.syncs_do_nothing = plan.defects.iter().any(|defect| defect == SYNCS_DO_NOTHING.id());
     Ok(cluster)
+}
+
+/// Derives the seed of each source of variation from the run's seed, and from the knobs of a standalone test.
+fn source_seeds(plan: &Plan<Installed>, run_seed: u64) -> Seeds {
+    let mut seeds = Seeds::new(run_seed);
+    for (source, knob) in [
+        (Source::ThreadOrder, knobs::THREAD_SEED),
+        (Source::RandomBytes, knobs::RANDOM_SEED),
+        (Source::DirectoryOrder, knobs::DIRECTORY_SEED),
+        (Source::Ports, knobs::PORT_SEED),
+    ] {
+        let variant = plan.knobs.get(knob);
+        if variant != 0 && kernel::follows_cases(plan) {
+            seeds = seeds.reseeded(source, variant);
+        }
+    }
+    seeds
 }
 
 /// Lists the entries of the system file's directory that the machines see in `/here`. Fails if that directory is

@@ -4,6 +4,7 @@
 //! a test without servers have no steps, so these knobs are how they differ. Some plans for clusters use them too.
 
 use harness::{Plan, Stream, plan::Nanos};
+use machine::kernel::delays::SECOND_LEAD_NS;
 
 use crate::spec::{Installed, knobs, test::Test};
 
@@ -122,4 +123,33 @@ pub fn generate_test_knobs(plan: &mut Plan<Installed>, test: &Test, stream: &mut
         let sync_divisor = stream.pick(&SYNC_TIME_DIVISORS).expect("the list is not empty");
         plan.knobs.set(knobs::SYNC_TIME, Nanos(test.delay.0 / sync_divisor));
     }
+}
+
+/// Sets the start time and the ports of a test without servers. Call it after [`generate_test_knobs`].
+pub fn generate_clock_and_ports(plan: &mut Plan<Installed>, test: &Test, stream: &mut Stream) {
+    const SECOND_NS: u64 = Nanos::secs(1).0;
+    /// Midnight comes at most two to the power of this many seconds after the start.
+    const MIDNIGHT_DOUBLINGS_MAX: u64 = 7;
+
+    if plan.seed.is_multiple_of(3) {
+        plan.knobs.set(knobs::PORT_SEED, 1 + stream.below(knobs::SOURCE_SEEDS));
+    }
+    if !test.varies_time {
+        return;
+    }
+
+    let day_ns = knobs::DAY.0;
+    let mut start_ns = stream.below(day_ns);
+    // Delays after system calls would carry a case past the second before it reads the clock.
+    if plan.knobs.get(knobs::DELAY_PERCENT) == 0 && test.delay.0 >= SECOND_LEAD_NS {
+        plan.knobs.set(knobs::SECOND_SEED, 1 + stream.below(knobs::SOURCE_SEEDS));
+        if stream.ratio(2, 3) {
+            // The simulated time starts at one second.
+            let seconds_max = 2 << stream.below(MIDNIGHT_DOUBLINGS_MAX);
+            let before_midnight_ns = (1 + stream.below(seconds_max)) * SECOND_NS;
+            start_ns = day_ns - (plan.setup.date_ns + before_midnight_ns) % day_ns;
+        }
+        start_ns = start_ns.max(1).next_multiple_of(SECOND_NS) - SECOND_LEAD_NS;
+    }
+    plan.knobs.set(knobs::CLOCK_START, Nanos(start_ns));
 }

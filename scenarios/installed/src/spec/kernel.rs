@@ -91,6 +91,12 @@ pub fn has_separate_streams(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) >= Fix::SeparateStreams.version()
 }
 
+/// Whether the plan runs a standalone test whose cases the simulation follows, and whose sources of variation have
+/// knobs.
+pub fn follows_cases(plan: &Plan<Installed>) -> bool {
+    plan.setup.standalone_test().is_some() && has_separate_streams(&plan.knobs)
+}
+
 /// Whether a check repeats its `dump` and `ready` commands only for the machines that have not answered correctly.
 pub fn has_partial_retries(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL

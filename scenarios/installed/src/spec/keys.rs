@@ -79,6 +79,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("test", "env", "", "environment variables for the test"),
     ("test", "timeout", "`15m`", "the test's timeout, in simulated time"),
     ("test", "delay", "`300ms`", "the maximum delay of a thread or a sync, for a test without a system"),
+    ("test", "vary-time", "`true` without `date`", "whether seeds start the clock of a test without servers up to a day after `date`"),
     ("test", "old-known-rules", "`true` without `surroundings` and `results`", "whether `known` follows the rules of release 0.5.0, so that an entry may give the short name of a case or its beginning"),
     ("run", "time", "`30s`", "the length of the fault phase, at most 24 hours; plans whose steps wait for each other may take longer"),
     ("run", "date", "`2023-11-14T22:13:20Z`", "the initial time on all machines' clocks, such as `2026-05-31`"),

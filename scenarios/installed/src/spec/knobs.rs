@@ -11,6 +11,12 @@ use self::Configuration::{
 };
 use super::settings::SearchPart::{self, Duplicates, EarlyEnds, HotLoads, SlowSyncs, SplitWrites};
 
+/// The limit of the knobs that name a time in a standalone test.
+pub const DAY: Nanos = Nanos::secs(86_400);
+
+/// The limit of the knobs that reseed one source of variation.
+pub const SOURCE_SEEDS: u64 = 1_000_000;
+
 /// The columns of the knob table that `harness` does not know about: whether a knob (a setting in a plan) counts as a
 /// fault, and for which systems random plans should set it.
 pub struct Usage {
@@ -112,6 +118,30 @@ knobs_with_usage! {
     /// The number of threads that Go, tokio and the tests of Rust use, in a test and on nodes with stalls.
     TEST_THREADS "test-threads": u64 = 1, 1 => 16,
         is_fault: false, expected_for: [AnyTest];
+    /// How long after `date` the clock of a test without servers starts.
+    CLOCK_START "clock-start": Nanos = Nanos::ZERO, Nanos::ZERO => DAY,
+        is_fault: false, expected_for: [AnyTest];
+    /// If not 0, the cases of such a test start just before a full second, and this seed decides when it begins.
+    SECOND_SEED "second-seed": u64 = 0, 0 => SOURCE_SEEDS,
+        is_fault: false, expected_for: [TestWithDelays];
+    /// If not 0, this seed picks the ephemeral ports of such a test, and a closed port can be assigned again.
+    PORT_SEED "port-seed": u64 = 0, 0 => SOURCE_SEEDS,
+        is_fault: false, expected_for: [AnyTest];
+    /// If not 0, such a test gets other random bytes.
+    RANDOM_SEED "random-seed": u64 = 0, 0 => SOURCE_SEEDS,
+        is_fault: false, expected_for: [];
+    /// If not 0, such a test gets another order of directory entries.
+    DIRECTORY_SEED "directory-seed": u64 = 0, 0 => SOURCE_SEEDS,
+        is_fault: false, expected_for: [];
+    /// If not 0, such a test gets another order of threads, and other delays.
+    THREAD_SEED "thread-seed": u64 = 0, 0 => SOURCE_SEEDS,
+        is_fault: false, expected_for: [];
+    /// If not 0, the simulated time at which the delays, stalls and slow syncs of such a test stop.
+    DELAYS_END "delays-end": Nanos = Nanos::ZERO, Nanos::ZERO => DAY,
+        is_fault: false, expected_for: [];
+    /// Whether such a test times out at `delays-end`, to show where Python's threads are. Reenact sets it.
+    PYTHON_LINES "python-lines": bool = false, false => true,
+        is_fault: false, expected_for: [];
     /// The mean number of operations between two pauses of a client.
     BURST "burst": u64 = 8, 1 => 1000,
         is_fault: false, expected_for: [Faults];

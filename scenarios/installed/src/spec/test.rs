@@ -37,6 +37,12 @@ pub const PROJECT: &str = "PROJECT";
 /// `surroundings` key shows that a file may have been written for that release, but the added table always has one.
 pub const OLD_KNOWN_RULES: &str = "old-known-rules";
 
+/// The `[test]` key that lets seeds start the clock up to a day after `date`.
+pub const VARY_TIME: &str = "vary-time";
+
+/// The entry of `known` that accepts every failed case that experiments show to be a timing assumption.
+pub const TIMING_ASSUMPTIONS: &str = "timing assumptions";
+
 /// The default for a test's `timeout`. It exceeds the ten minutes after which Go aborts a test and prints its stacks.
 const DEFAULT_TIMEOUT: Nanos = Nanos::secs(900);
 
@@ -69,6 +75,10 @@ pub struct Test {
     pub timeout: Nanos,
     /// The longest time for which random plans delay a thread or a sync.
     pub delay: Nanos,
+    /// Whether random plans start the clock up to a day after `date`.
+    pub varies_time: bool,
+    /// The fingerprints that the current run tolerates because of [`TIMING_ASSUMPTIONS`]. No file sets them.
+    pub timing_assumptions: Vec<String>,
     /// Whether the file has no `[node]`, so that the test is the only program.
     pub is_standalone: bool,
     /// The `surroundings` key, which says whether the test runs in the user's environment or isolated from it.
@@ -141,6 +151,8 @@ impl Test {
         let shell = if mode == EnvironmentMode::Shell { recorded_shell } else { None };
         let directory = directory.or_else(|| shell.as_ref().map(|shell| shell.directory.clone()));
         let baseline_differences = read_baseline_differences(file)?;
+        let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
+        let varies_time = table.optional(VARY_TIME)?.unwrap_or(run.is_none_or(|run| run.spot("date").is_none()));
         let env = read_env(&table)?;
         let has_old_known_rules = table.optional(OLD_KNOWN_RULES)?.unwrap_or(mode == EnvironmentMode::Released);
 
@@ -151,6 +163,8 @@ impl Test {
             env,
             timeout,
             delay,
+            varies_time,
+            timing_assumptions: Vec::new(),
             is_standalone,
             environment_mode: mode,
             shell,

@@ -25,6 +25,7 @@ mod differences;
 mod ends;
 mod evidence;
 mod excuses;
+mod flakiness;
 
 mod failures;
 mod fixes;

@@ -44,6 +44,21 @@ impl Cluster {
         delays.part = part;
     }
 
+    /// Makes the chance of delays start afresh with each case of a test. Unless `turn_seed` is zero, cases also start
+    /// just before a full second.
+    #[doc(hidden)]
+    pub fn follow_cases(&mut self, turn_seed: u64) {
+        let cases = &mut self.memory.delays().cases;
+        cases.are_followed = true;
+        cases.turn_seed = turn_seed;
+    }
+
+    /// Returns the simulated time at which the latest test case started, or zero if none was seen.
+    #[doc(hidden)]
+    pub fn last_case_start_ns(&mut self) -> u64 {
+        self.memory.delays().cases.last_start_ns
+    }
+
     /// Restricts delays to the first `hosts` machines. With `switches`, the scheduler may also switch threads there at
     /// each wake-up and each mutex unlock. Call it before the first program starts.
     pub fn disturb_only(&mut self, hosts: usize, switches: bool) {

@@ -169,6 +169,18 @@ impl Cluster {
         stalls
     }
 
+    /// Returns the times at which the run's first stalls between Python bytecodes began.
+    #[doc(hidden)]
+    pub fn python_stall_times(&mut self) -> Vec<u64> {
+        let journal = self.memory.stalls().journal().to_vec();
+        let (table, _) = self.memory.stall_points();
+        let is_python = |entry: &JournalEntry| match entry.kind {
+            EntryKind::StallPoint => table.points[entry.subject as usize].kind == Kind::Interpreter,
+            kind => kind == EntryKind::Bytecode,
+        };
+        journal.iter().filter(|entry| entry.duration_ns > 0 && is_python(entry)).map(|entry| entry.at_ns).collect()
+    }
+
     /// Works out where a thread was at an entry of the stall journal. For an instruction, this looks up its function
     /// and source line.
     fn describe_site(&mut self, entry: &JournalEntry) -> Site {

@@ -20,6 +20,7 @@ impl Cluster {
         if self.memory.kernel().schedule.has_fix(Fix::SeparateStreams) {
             self.memory.kernel().separate_streams(seeds);
             self.memory.net().seed_ephemeral_ports(seeds.get(Source::Ports));
+            self.memory.net().reuse_ports(seeds.get(Source::Ports));
             self.wire.random.separate(seeds);
         }
     }

@@ -24,6 +24,15 @@ use crate::{kernel::test_host::FileTimeMapping, root::seal};
 /// The most files and bytes of a project that are copied for each run. Entries that do not fit are mounted instead.
 const COPY_BUDGET: Budget = Budget { files: 4000, bytes: 32 << 20 };
 
+/// A project with more entries than this is *large*. Copying it for each run would cost more than most tests.
+const SMALL_PROJECT_ENTRIES_MAX: u64 = 2000;
+
+/// The most files that are copied from the directories of a large project.
+const LARGE_PROJECT_FILES_MAX: u64 = 150;
+
+/// After this many directories of a large project did not fit, the others are mounted without being surveyed.
+const LARGE_DIRECTORIES_SURVEYED_MAX: u32 = 8;
+
 /// A separate, larger budget for the files at the top level of the project, for a test that has the environment of the
 /// user's shell. A file that is mounted rather than copied cannot be removed or renamed.
 const TOP_LEVEL_FILE_BUDGET: Budget = Budget { files: u64::MAX, bytes: 256 << 20 };
@@ -51,6 +60,8 @@ pub struct Copier {
     is_hidden: fn(&Path) -> bool,
     /// Whether the test has the environment of the user's shell, in which every file of the project must be writable.
     is_for_shell: bool,
+    /// Whether only a few small directories of a large project are copied.
+    pub mounts_large_project: bool,
     /// The path of the first copy of each hard-linked file, by its device and inode, so that its other names can link
     /// to that copy. `None` if each name gets a separate copy, as in old versions of the kernel model.
     pub hard_links: Option<BTreeMap<(u64, u64), PathBuf>>,
@@ -101,7 +112,7 @@ impl Copier {
     /// Creates a copier that leaves out the paths for which `is_hidden` returns true. `is_for_shell` says that the test
     /// has the environment of the user's shell, so every file of the project must be writable.
     pub fn new(is_hidden: fn(&Path) -> bool, is_for_shell: bool) -> Self {
-        Self { is_hidden, is_for_shell, hard_links: Some(BTreeMap::new()), dates: None }
+        Self { is_hidden, is_for_shell, mounts_large_project: false, hard_links: Some(BTreeMap::new()), dates: None }
     }
 
     /// Decides which top-level entries of `project` are copied. It goes through them in alphabetical order, and selects
@@ -111,13 +122,28 @@ impl Copier {
         let mut selection = CopySelection { entries: Vec::new(), newest_ns: 0 };
         let mut general_budget = COPY_BUDGET;
         let mut file_budget = TOP_LEVEL_FILE_BUDGET;
+        let is_large = self.mounts_large_project && self.count_down(SMALL_PROJECT_ENTRIES_MAX, project).is_none();
+        if is_large {
+            general_budget.files = LARGE_PROJECT_FILES_MAX;
+        }
+        let mut large_directories = 0;
         for path in self.visible_entries(project) {
             let is_directory = path.is_dir();
             let budget = if self.is_for_shell && !is_directory { &mut file_budget } else { &mut general_budget };
             let is_always_mounted = (is_directory && path.ends_with(TARGET_DIR)) || is_tool_directory(&path);
 
+            let is_too_large = is_large
+                && is_directory
+                && !is_always_mounted
+                && (large_directories >= LARGE_DIRECTORIES_SURVEYED_MAX
+                    || self.count_down(budget.files, &path).is_none());
+            large_directories += u32::from(is_too_large);
+
             let mut is_copied = false;
-            if !is_always_mounted && let Some(charged) = self.charge(*budget, &path) {
+            if !is_always_mounted
+                && !is_too_large
+                && let Some(charged) = self.charge(*budget, &path)
+            {
                 is_copied = true;
                 *budget = charged.remaining;
                 selection.newest_ns = selection.newest_ns.max(charged.newest_ns);
@@ -126,6 +152,22 @@ impl Copier {
             selection.entries.push(TopLevelEntry { name, is_directory, is_copied });
         }
         selection
+    }
+
+    /// Subtracts the number of entries below `directory` from `limit`, or returns `None` if there are more. This is
+    /// much cheaper than [`Self::charge`], because it inspects no files.
+    fn count_down(&self, mut limit: u64, directory: &Path) -> Option<u64> {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                let path = entry.path();
+                if path.ends_with(TARGET_DIR) || (self.is_hidden)(&path) || is_tool_directory(&path) {
+                    continue;
+                }
+                limit = self.count_down(limit, &path)?;
+            }
+            limit = limit.checked_sub(1)?;
+        }
+        Some(limit)
     }
 
     /// Subtracts the file or the directory tree at `path` from `budget`. Returns `None` if it does not fit, or cannot

@@ -47,6 +47,9 @@ pub struct Shell {
     pub user: String,
     /// That user's ID, followed by the primary group ID and then the supplementary group IDs.
     pub ids: Vec<u32>,
+    /// Whether only a few small directories of a large project are copied, and the others mounted.
+    #[doc(hidden)]
+    pub mounts_large_project: bool,
 }
 
 /// A [`Shell`] with open handles to the host directories that its test needs. The handles remain usable after the

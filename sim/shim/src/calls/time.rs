@@ -4,7 +4,7 @@
 //! counter, computation takes no simulated time, so a loop that polls a clock would never end. Each read therefore
 //! advances the clock a little.
 
-use crate::{busy, loop_rules::spins, prelude::*};
+use crate::{busy, cases, loop_rules::spins, prelude::*};
 
 /// The simulated time that one clock read takes. Without it, a loop that waits for a certain time would never end.
 const CLOCK_READ_NS: u64 = 50;
@@ -70,7 +70,11 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
     spend_cpu_time(task, CLOCK_READ_NS * (1 + consecutive_reads / READS_PER_SLOWDOWN) + extra_ns);
 
     match clock {
-        CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => task.clock().wall_ns(task.now_ns()),
+        CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => {
+            let wall_ns = task.clock().wall_ns(task.now_ns());
+            cases::after_wall_clock_read(task);
+            wall_ns
+        }
         CLOCK_PROCESS_CPUTIME_ID | CLOCK_THREAD_CPUTIME_ID => {
             cpu_time_ns(task, CALLING_THREAD, clock == CLOCK_PROCESS_CPUTIME_ID)
         }

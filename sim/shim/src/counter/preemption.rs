@@ -167,6 +167,11 @@ fn on_generated_code(task: &mut Task) {
     }
 }
 
+/// Gives a new test case the same short gaps as the first one.
+pub fn on_case_start(task: &mut Task) {
+    task.local.counter.preemption.debt = 0;
+}
+
 /// Lets a system call shorten the later gaps.
 pub fn on_call(task: &mut Task) {
     thread(task).debt = thread(task).debt.saturating_sub(1);

@@ -8,7 +8,7 @@
 //! others stay where they were, and the `shrink` command can search for the delays that a failure needs. Delays and
 //! stalls are assigned to *groups* by their hashes, and `shrink` removes whole groups.
 
-use super::{call, random::Random, schedule::THREADS, trace::mix};
+use super::{call, random::Random, schedule::THREADS, sources::split, trace::mix};
 use crate::calls::SYSCALL_NUMBER_LIMIT;
 
 /// The prefix of the text with which the shim tells the harness that it delayed a thread. The call number, the delay in
@@ -34,6 +34,10 @@ const SLOW_THREAD_ONE_IN: u64 = 3;
 /// The chance of a delay stops falling once a thread has made the same call this many times, so that the later tests of
 /// a long suite are still delayed.
 const CALL_COUNT_MAX: u32 = 256;
+
+/// How long before a full second a test case starts, in the runs that let seconds begin inside cases.
+#[doc(hidden)]
+pub const SECOND_LEAD_NS: u64 = 2_000_000;
 
 /// Hashes the call site of a mutex unlock into a number beyond those of real system calls. The unlocks from that site
 /// can then be counted and delayed like a system call.
@@ -79,6 +83,35 @@ pub struct Delays {
     pub(crate) deadline: Deadline,
     /// The call counts of the thread in each slot.
     call_counts: [CallCounts; THREADS],
+    /// The progress of a standalone test.
+    #[doc(hidden)]
+    pub cases: Cases,
+}
+
+/// What the shim's `cases` module knows about the cases of a standalone test.
+#[doc(hidden)]
+#[repr(C)]
+#[non_exhaustive]
+pub struct Cases {
+    /// Whether the shim looks for the starts of cases.
+    pub are_followed: bool,
+    /// Chooses the clock reads after which a new second begins. With zero, cases start at any time.
+    pub turn_seed: u64,
+    /// The simulated time at which the latest case started, or zero.
+    pub last_start_ns: u64,
+    /// The number of cases so far.
+    pub(crate) started: u64,
+    /// The number of wall clock reads in the current case.
+    pub(crate) clock_reads: u64,
+    /// The sum of the wall clock's steps between cases.
+    pub(crate) stepped_ns: u64,
+}
+
+impl Cases {
+    /// Derives the seed for the delays of the current case from that of the run.
+    fn seed(&self, run_seed: u64) -> u64 {
+        if self.started == 0 { run_seed } else { split(run_seed, self.started) }
+    }
 }
 
 /// The latest timed wait, such as a sleep, that was chosen to expire while the machine's other threads stall. This
@@ -107,6 +140,8 @@ pub(crate) struct Deadline {
 struct CallCounts {
     /// The `Schedule::thread_key` of the thread that the counts belong to. They are reset when that changes.
     thread_key: u32,
+    /// The number of the test case that the counts belong to. They are reset when that changes, too.
+    case: u64,
     /// The count for each system call number and pseudo call number.
     by_call: [u32; SYSCALL_NUMBER_LIMIT + PSEUDO_CALLS],
 }
@@ -115,7 +150,7 @@ impl Delays {
     /// Decides whether to delay a thread after a call, and counts the call if the thread is a slow one. Returns the
     /// delay in nanoseconds, or zero for none.
     pub(crate) fn choose_delay_ns(&mut self, seed: u64, (slot, key): (u32, u32), call: usize) -> u64 {
-        let thread_hash = mix(seed, key.into());
+        let thread_hash = mix(self.cases.seed(seed), key.into());
         if !Random::new(thread_hash).one_in(SLOW_THREAD_ONE_IN) {
             return 0;
         }
@@ -141,7 +176,8 @@ impl Delays {
         percent: u64,
     ) -> Option<Random> {
         let counts = &mut self.call_counts[slot as usize];
-        if counts.thread_key != key {
+        if counts.thread_key != key || counts.case != self.cases.started {
+            counts.case = self.cases.started;
             counts.thread_key = key;
             counts.by_call.fill(0);
         }
@@ -149,7 +185,7 @@ impl Delays {
         *count = count.saturating_add(1);
         let count = *count;
 
-        let call_hash = [key.into(), call as u64, count.into()].into_iter().fold(seed, mix);
+        let call_hash = [key.into(), call as u64, count.into()].into_iter().fold(self.cases.seed(seed), mix);
         let mut random = Random::new(call_hash);
         let is_chosen = random.below(100 * u64::from(count.min(CALL_COUNT_MAX))) < percent;
         is_chosen.then_some(random)

@@ -136,6 +136,10 @@ pub struct Net {
     pub has_silence: bool,
     /// For each machine, the ephemeral port that was assigned last, as an offset from the start of the ephemeral range.
     last_ephemeral_ports: [u16; HOSTS],
+    /// Chooses when `bind` assigns the same ephemeral port again. With zero, it never does.
+    port_reuse_seed: u64,
+    /// The ephemeral port that `bind` assigned last, if ports are reused.
+    last_requested_port: u16,
     /// The clock of each machine.
     pub clocks: [Clock; HOSTS],
     /// The IPv4 addresses that the user chose for the machines, if any.

@@ -302,10 +302,11 @@ fn native_timeout(first: &UndelayedRun, test: &Test, first_wall_time: Duration) 
     let notes = RunNotes::from_result(&first.result).test.unwrap_or_default();
     let simulated_ns = first.result.stats.simulated_ns;
     let has_hung = notes.hang.is_some() || (simulated_ns > ASSUMED_HANG_AFTER.0 && notes.printed_ns > 0);
-    let simulated = Nanos(if has_hung { notes.printed_ns.min(HUNG_TEST_TIME_MAX.0) } else { simulated_ns });
+    let progress_ns = notes.printed_ns.clamp(notes.last_case_ns, notes.last_case_ns + HUNG_TEST_TIME_MAX.0);
+    let simulated = Nanos(if has_hung { progress_ns } else { simulated_ns });
 
     let waiting_time = 2 * simulated.duration() + NATIVE_TIMEOUT_MARGIN;
-    let waiting_time_max = test.timeout.duration() + Duration::from_secs(1);
+    let waiting_time_max = simulated.duration() + test.timeout.duration() + Duration::from_secs(1);
     2 * first_wall_time + waiting_time.min(waiting_time_max)
 }
 

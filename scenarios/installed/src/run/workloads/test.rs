@@ -39,7 +39,7 @@ use crate::{
     spec::{
         Installed, ParsedSystem, SystemFile,
         declared::Declared,
-        knobs,
+        kernel, knobs,
         obligations::{Obligation, ObligationKind},
         terms::{CoverageGap, ExcuseTerm},
     },
@@ -78,7 +78,7 @@ impl Declared for TestWorkload {
 impl Workload for TestWorkload {
     fn prepare(&self, plan: &Plan<Installed>, states: &mut WorkloadStates) -> Result<(), Stop> {
         let commands = states.find::<CompiledTest>().and_then(|compiled| compiled.0.as_ref().ok());
-        let test_run = TestRun::new(&plan.setup, commands)
+        let test_run = TestRun::new(plan, commands)
             .or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
         states.add(test_run);
         Ok(())
@@ -232,9 +232,21 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
     // Do not extend the deadline for a `[test]` table that guesses its results from the output. Saved plans with such a
     // table must still end at their recorded time.
     let mut may_extend_deadline = world.state::<TestRun>().uses_runner_results() && !world.system().has_servers();
+    let mut delays_end_ns =
+        Some(world.plan().knobs.get(knobs::DELAYS_END).0).filter(|ns| *ns > 0 && kernel::follows_cases(world.plan()));
 
     loop {
         running.retain(|program| !world.programs().has_exited(*program));
+        if delays_end_ns.take_if(|end_ns| world.now_ns() >= *end_ns).is_some() {
+            world.end_delays();
+            world.cluster().set_sync_time(0);
+            if world.plan().knobs.get(knobs::PYTHON_LINES) && !running.is_empty() {
+                return Ok(false);
+            }
+        }
+        // A suite that still starts new cases does not hang.
+        let case_deadline_ns = world.cluster().last_case_start_ns().saturating_add(timeout.0);
+        deadline_ns = deadline_ns.map(|deadline_ns: u64| deadline_ns.max(case_deadline_ns));
         if deadline_ns.is_some_and(|deadline_ns| world.now_ns() >= deadline_ns) {
             let extension = total_injected_delay(world).min(timeout);
             if !may_extend_deadline || extension == Nanos::ZERO {
@@ -253,6 +265,7 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
             return Ok(true);
         }
         let until_ns = *deadline_ns.get_or_insert_with(|| world.deadline_after(timeout));
+        let until_ns = until_ns.min(delays_end_ns.unwrap_or(u64::MAX));
         world.run_until(until_ns, &|world| running.iter().any(|program| world.programs().has_exited(*program)))?;
     }
 }

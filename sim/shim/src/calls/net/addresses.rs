@@ -90,7 +90,7 @@ pub fn bind(task: &mut Task, socket: NetSocket, sockaddr: Bytes) -> Result<()> {
         let_harness_catch_up(task);
     }
     let is_in_time_wait = task.net.is_kept(socket.slot, address.port, task.now_ns());
-    if is_in_time_wait || !task.net.bind(socket.slot, address.ip, address.port) {
+    if is_in_time_wait || !task.net.bind_explicitly(socket.slot, address.ip, address.port) {
         return Err(EADDRINUSE);
     }
     Ok(())

@@ -7,6 +7,7 @@ use super::{
     Net, Protocol, Socket, State,
     address::{Address, covers, is_v4},
 };
+use crate::kernel::{random::Random, sources::split};
 
 /// The lowest port that is assigned to a socket that does not ask for a particular one.
 const FIRST_EPHEMERAL_PORT: u16 = 32768;
@@ -64,6 +65,36 @@ impl Net {
         socket.is_bound = true;
         self.by_port.add(port_key(socket.host, socket.protocol, port), slot);
         true
+    }
+
+    /// Binds a socket for the `bind` system call. Linux picks ephemeral ports at random, so it can assign one that the
+    /// program has just closed. If the run reuses ports, that happens every other time.
+    pub(crate) fn bind_explicitly(&mut self, slot: u32, ip: u128, port: u16) -> bool {
+        if port != 0 || self.port_reuse_seed == 0 {
+            return self.bind(slot, ip, port);
+        }
+        let Some(fresh) = self.take_ephemeral_port(slot, ip) else { return false };
+        let wants_reuse = Random::new(split(self.port_reuse_seed, fresh.into())).one_in(2);
+        if !wants_reuse || !self.is_unused(slot, self.last_requested_port) {
+            self.last_requested_port = fresh;
+        }
+        self.bind(slot, ip, self.last_requested_port)
+    }
+
+    /// Whether a port is free for the socket in `slot`, and has no open or recently closed connection either.
+    fn is_unused(&self, slot: u32, port: u16) -> bool {
+        let Socket { host, protocol, .. } = self.sockets[slot as usize];
+        let mut bound = self.by_port.candidates(port_key(host, protocol, port));
+        port != 0
+            && bound.all(|other| self.sockets[other as usize].local.port != port)
+            && self.time_wait_ports.iter().all(|entry| entry.port != port)
+            && self.sockets.iter().all(|other| other.state != State::Connected || other.local.port != port)
+    }
+
+    /// Lets `bind` assign closed ephemeral ports again, unless the seed is zero.
+    #[doc(hidden)]
+    pub fn reuse_ports(&mut self, seed: u64) {
+        self.port_reuse_seed = seed;
     }
 
     /// Chooses where in the range every machine starts to assign ephemeral ports. The seed zero selects its start.

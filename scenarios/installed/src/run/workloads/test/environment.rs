@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::cli::called::word;
+use harness::{Plan, cli::called::word};
 use machine::{DISK, HERE, Program, Workspace, cluster::HostId, kernel::full::DESCRIPTORS};
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
     },
     runners::RESULTS_VARIABLE,
     spec::{
-        SystemFile, knobs,
+        Installed, kernel, knobs,
         machines::Machines,
         project_files,
         settings::Variables,
@@ -60,8 +60,8 @@ struct ProjectCopy {
 impl TestEnvironment {
     /// Opens the project on the host, so that it can be copied later. Call this before the machines are created,
     /// because they hide the host's paths. `command_lines` are the shell commands of the test's compiled programs.
-    pub fn open(system: &SystemFile, config: &test::Test, command_lines: &[&str]) -> io::Result<Self> {
-        let project = Path::new(&system.directory).canonicalize()?;
+    pub fn open(plan: &Plan<Installed>, config: &test::Test, command_lines: &[&str]) -> io::Result<Self> {
+        let project = Path::new(&plan.setup.directory).canonicalize()?;
         let shell_variables = config.shell.as_ref().map(Shell::variables).unwrap_or_default();
         let values = shell_variables.iter().chain(&config.env).map(|(_, value)| value.as_str());
         let mentioned_paths =
@@ -86,6 +86,7 @@ impl TestEnvironment {
         shell.tmpdir = absolute_path_in("TMPDIR");
         shell.mentioned_paths = mentioned_paths;
         shell.user = recorded.user.clone();
+        shell.mounts_large_project = kernel::follows_cases(plan);
         shell.ids = recorded.ids.clone();
         let workspace = Workspace::for_shell(shell, project_files::is_hidden_from_shell_test)?;
         let pending_file_patterns = project_file_patterns(workspace.copied_names());
@@ -108,6 +109,11 @@ impl TestEnvironment {
     /// The simulated machine on which the test runs, or `None` until the project has been copied to it.
     pub fn host(&self) -> Option<usize> {
         self.installed.as_ref().map(|copy| copy.host)
+    }
+
+    /// The path at which the test sees the project, or `None` until the project has been copied.
+    pub fn directory(&self) -> Option<&Path> {
+        self.installed.as_ref().map(|copy| &*copy.directory)
     }
 
     /// Returns the paths and patterns of the host files that the test depends on, for a plan to record as its inputs.

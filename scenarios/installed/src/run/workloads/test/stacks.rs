@@ -51,6 +51,7 @@ pub fn collect_stacks(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let python_stacks = python_dump.split("\n\n").flat_map(|thread| thread.lines().take(FRAMES_MAX));
 
     let test_run = world.state_mut::<TestRun>();
+    test_run.record_python_lines(&python_dump);
     let mut lines: Vec<String> = python_stacks.map(str::to_owned).collect();
     lines.extend(user_thread_stacks(&test_run.take_late_output()));
     lines.extend(native_stacks);

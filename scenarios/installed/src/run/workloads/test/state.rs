@@ -10,6 +10,7 @@ use std::{
 };
 
 use harness::{
+    Plan,
     cases::{CaseOutcome, TestCase},
     event::{Text, wildcard},
     plan::Nanos,
@@ -30,7 +31,7 @@ use crate::{
         parts::programs::Programs,
     },
     runners::{self, ResultCollector, ResultsError, Runner, TestCommands, TestReport, clean_output_line},
-    spec::{SystemFile, secrets::Mask, test},
+    spec::{Installed, secrets::Mask, test},
 };
 
 /// One execution of the user's test in the simulation: its environment, its programs, and their results so far.
@@ -75,6 +76,14 @@ pub struct TestNotes {
     pub barriers: (Vec<i32>, Vec<u16>),
     /// The simulated time of the test's last output before it exited or timed out.
     pub printed_ns: u64,
+    /// The simulated time at which the last case started, or zero if that is unknown.
+    pub last_case_ns: u64,
+    /// The fingerprints of the cases that failed without a crash or a hang, if the runner ran all cases.
+    pub failed_cases: Vec<String>,
+    /// The simulated times of the first stalls between Python bytecodes.
+    pub python_stalls_ns: Vec<u64>,
+    /// If the test timed out, the distinct lines of the project at which Python's threads were, such as `bank.py:7`.
+    pub python_lines: Vec<String>,
     /// If the test timed out, the simulated time of that, and the lines of its thread stacks.
     pub hang: Option<(u64, Vec<String>)>,
 }
@@ -82,12 +91,13 @@ pub struct TestNotes {
 impl TestRun {
     /// Prepares to run the system file's test. `commands` are its compiled programs, if they are available. Call this
     /// before the machines are created, because it opens the project on the host.
-    pub fn new(system: &SystemFile, commands: Option<&TestCommands>) -> io::Result<Self> {
+    pub fn new(plan: &Plan<Installed>, commands: Option<&TestCommands>) -> io::Result<Self> {
+        let system = &plan.setup;
         let config = system.test.as_ref().expect("the system file has a test");
         let parts = commands.iter().flat_map(|commands| &commands.parts);
         let command_lines: Vec<&str> = parts.map(|part| part.line.as_str()).collect();
         Ok(Self {
-            environment: TestEnvironment::open(system, config, &command_lines)?,
+            environment: TestEnvironment::open(plan, config, &command_lines)?,
             secrets: Mask::for_system(system),
             programs: Vec::new(),
             results: ResultState::Guessing(RawOutput::default()),
@@ -162,6 +172,8 @@ impl TestRun {
             self.programs.iter().map(|program| programs.exit_status(*program).map(ProcessStatus::from)).collect();
         self.exit_status = combined_status(&statuses);
         self.notes.barriers = core.cluster.isolation_symptoms();
+        self.notes.last_case_ns = core.cluster.last_case_start_ns();
+        self.notes.python_stalls_ns = core.cluster.python_stall_times();
 
         let placeholder = ResultState::Guessing(RawOutput::default());
         self.results = match std::mem::replace(&mut self.results, placeholder) {
@@ -195,6 +207,24 @@ impl TestRun {
         self.notes.hang = Some((at_ns, stacks));
     }
 
+    /// Saves the innermost line in the project of each thread in a stack dump from Python. The main thread, which
+    /// comes last, is left out if it only waits in a library, for example for the other threads.
+    pub fn record_python_lines(&mut self, dump: &str) {
+        let Some(project) = self.environment.directory() else { return };
+        let project_line = |frame: &str| {
+            let (file, rest) = frame.strip_prefix("  File \"")?.split_once("\", line ")?;
+            let file = Path::new(file).strip_prefix(project).ok()?;
+            let number = rest.split(' ').next()?;
+            file.iter().all(|part| part != "site-packages").then(|| format!("{}:{number}", file.display()))
+        };
+        let mut lines = BTreeSet::new();
+        for (index, thread) in dump.rsplit("\n\n").enumerate() {
+            let frames_max = if index == 0 { 1 } else { usize::MAX };
+            lines.extend(thread.lines().skip(1).take(frames_max).find_map(project_line));
+        }
+        self.notes.python_lines = lines.iter().map(|line| self.secrets.hide(line)).collect();
+    }
+
     /// Builds the event that tells the checkers whether the test passed, and lists its failures. The first of them
     /// becomes the run's verdict. Stops the run without a verdict if the results are incomplete, or if no case ran.
     pub fn verdict(&mut self, config: &test::Test, known: &[KnownEntry]) -> Result<Fact, Stop> {
@@ -221,6 +251,7 @@ impl TestRun {
         // New failures come first, so that a known one cannot hide them.
         failures.sort_by_key(|failure| may_accept(known, &failure.fingerprint()));
         self.remove_known_failures(&mut failures, known);
+        self.remove_timing_assumptions(&mut failures, config);
 
         let status = self.exit_status.unwrap_or_default();
         let Some(first) = failures.first() else {
@@ -271,6 +302,18 @@ impl TestRun {
             let tolerated = failures.extract_if(.., |failure| always_accepts(known, &failure.fingerprint()));
             self.tolerated_fingerprints = tolerated.map(|failure| failure.fingerprint()).collect();
         }
+    }
+
+    /// Removes the failures that experiments have shown to be timing assumptions, and notes which others could be. A
+    /// failure that kept other cases from running is never tolerated.
+    fn remove_timing_assumptions(&mut self, failures: &mut Vec<TestFailure>, config: &test::Test) {
+        if !matches!(&self.results, ResultState::Collected { report, .. } if !report.is_cut_short) {
+            return;
+        }
+        let tolerated = failures.extract_if(.., |failure| config.timing_assumptions.contains(&failure.fingerprint()));
+        self.tolerated_fingerprints.extend(tolerated.map(|failure| failure.fingerprint()));
+        let failed_cases = failures.iter().filter(|failure| failure.is_ordinary_case_failure());
+        self.notes.failed_cases = failed_cases.map(|failure| self.secrets.hide(&failure.fingerprint())).collect();
     }
 
     /// The names of the test cases that only passed when the runner retried them.

@@ -1,0 +1,341 @@
+//! Finds out what the failure of a standalone test depends on, by changing one source of variation at a time.
+//!
+//! Almost any change can make a race disappear, so one passing rerun proves little. A source gets the blame only if the
+//! failure also survives changes to the order of threads. Delays get it only if several runs without them pass.
+
+use std::{cell::RefCell, rc::Rc};
+
+use harness::{
+    Plan,
+    cases::CaseOutcome,
+    cli::{
+        interrupt,
+        test::{Cause, Diagnosis, RACE_DELAY_MAX},
+    },
+    plan::{Knob, Nanos},
+    result::RunResult,
+};
+
+use crate::{
+    run::used::RunNotes,
+    spec::{Installed, kernel, knobs, test::TIMING_ASSUMPTIONS},
+};
+
+/// How many values of a source an experiment tries.
+const VARIANTS: u64 = 6;
+
+/// The number of variants for a run with more than [`CHEAP_RUN_CALLS_MAX`] system calls.
+const EXPENSIVE_VARIANTS: u64 = 2;
+
+/// A run with at most this many system calls costs little more than its start.
+const CHEAP_RUN_CALLS_MAX: u64 = 20_000;
+
+/// The number of reruns that must agree before a source gets the blame.
+const CONFIRMATIONS: u64 = 3;
+
+/// Each variant moves the clock by this much, which changes every digit of the time of day.
+const CLOCK_SHIFT_NS: u64 = 19_037_371_234_567;
+
+/// The spare time that a case gets after the delays stop, in addition to the duration of a run without delays.
+const SPARE_TIME: Nanos = Nanos::secs(1);
+
+/// The knobs that limit how long a thread is held up.
+const DELAY_KNOBS: [Knob<Nanos>; 3] = [knobs::DELAY, knobs::STALL, knobs::SYNC_TIME];
+
+type TestPlan = Plan<Installed>;
+
+/// If `known` accepts timing assumptions, returns the fingerprints of the failures in `result` that are such.
+pub fn accepted_timing_assumptions(
+    plan: &TestPlan,
+    result: &RunResult,
+    run: &dyn Fn(&TestPlan) -> RunResult,
+) -> Vec<String> {
+    if !kernel::follows_cases(plan) || plan.setup.known.iter().all(|entry| entry.text() != TIMING_ASSUMPTIONS) {
+        return Vec::new();
+    }
+    let reruns = Reruns::new(plan, result, run);
+    let mut fingerprints = RunNotes::from_result(result).test.unwrap_or_default().failed_cases;
+    fingerprints.retain(|fingerprint| reruns.diagnose(fingerprint).0.cause == Cause::Timing);
+    fingerprints
+}
+
+/// A source of variation other than threads.
+#[derive(Clone, Copy)]
+enum Input {
+    Port,
+    Clock,
+    DirectoryOrder,
+    Random,
+}
+
+impl Input {
+    /// Random numbers come last, because they also influence file names and the schedulers of runtimes.
+    const ALL: [Self; 4] = [Self::Port, Self::Clock, Self::DirectoryOrder, Self::Random];
+
+    /// Returns the plan with only this source changed. Variants count from 1.
+    fn vary(self, plan: &TestPlan, variant: u64) -> TestPlan {
+        match self {
+            Self::Port => {
+                let mut plan = plan.clone();
+                plan.knobs.reset(knobs::PORT_SEED.name());
+                plan
+            }
+            Self::Clock => with_later_clock(plan, variant * CLOCK_SHIFT_NS),
+            Self::DirectoryOrder => reseeded(plan, knobs::DIRECTORY_SEED, variant),
+            Self::Random => reseeded(plan, knobs::RANDOM_SEED, variant),
+        }
+    }
+
+    fn cause(self) -> Cause {
+        match self {
+            Self::Port => Cause::Port,
+            Self::Clock => Cause::Clock,
+            Self::DirectoryOrder => Cause::DirectoryOrder,
+            Self::Random => Cause::Random,
+        }
+    }
+}
+
+/// Runs variants of one failing plan, each at most once, so that the failures of a run share their experiments.
+pub struct Reruns<'a> {
+    plan: TestPlan,
+    run: &'a dyn Fn(&TestPlan) -> RunResult,
+    results: RefCell<Vec<(TestPlan, Rc<RunResult>)>>,
+}
+
+impl<'a> Reruns<'a> {
+    /// Prepares experiments on `plan`, which had this `result`.
+    pub fn new(plan: &TestPlan, result: &RunResult, run: &'a dyn Fn(&TestPlan) -> RunResult) -> Self {
+        let plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
+        Self { results: RefCell::new(vec![(plan.clone(), Rc::new(result.clone()))]), plan, run }
+    }
+
+    /// Finds the cause of the failure with this fingerprint. Also returns the plan with the shortest delays that
+    /// still has the failure.
+    pub fn diagnose(&self, fingerprint: &str) -> (Diagnosis, TestPlan) {
+        let result = self.result(&self.plan);
+        let failure = result.failures.iter().find(|failure| failure.fingerprint == fingerprint);
+        let case = failure.and_then(|failure| failure.details.subject.as_ref()).map(|subject| &*subject.name);
+        let variants = if result.stats.steps > CHEAP_RUN_CALLS_MAX { EXPENSIVE_VARIANTS } else { VARIANTS };
+        let mut plan = self.plan.clone();
+        let diagnosis = Experiment { reruns: self, fingerprint, case, variants }.diagnose(&mut plan);
+        (if interrupt::happened() { Diagnosis::new(Cause::Inconclusive) } else { diagnosis }, plan)
+    }
+
+    /// Returns the result of a variant of the plan.
+    pub fn result(&self, plan: &TestPlan) -> Rc<RunResult> {
+        if let Some((_, result)) = self.results.borrow().iter().find(|(earlier, _)| earlier.knobs == plan.knobs) {
+            return Rc::clone(result);
+        }
+        if interrupt::happened() {
+            return Rc::new(RunResult::harness("interrupted", "the command was interrupted"));
+        }
+        let result = Rc::new((self.run)(plan));
+        self.results.borrow_mut().push((plan.clone(), Rc::clone(&result)));
+        result
+    }
+
+    /// Whether a variant of the plan has the failure with this fingerprint.
+    pub fn fails(&self, plan: &TestPlan, fingerprint: &str) -> bool {
+        self.result(plan).failures.iter().any(|failure| failure.fingerprint == fingerprint)
+    }
+}
+
+/// The search for the cause of one failure.
+struct Experiment<'a> {
+    reruns: &'a Reruns<'a>,
+    fingerprint: &'a str,
+    /// The name of the failing case, unless the test failed as a whole.
+    case: Option<&'a str>,
+    /// How many values of each source to try.
+    variants: u64,
+}
+
+impl Experiment<'_> {
+    /// Finds the cause, and shortens the delays of `plan` on the way.
+    fn diagnose(&self, plan: &mut TestPlan) -> Diagnosis {
+        let undelayed = with_delay_limit(plan, Nanos::ZERO);
+        if self.fails(&undelayed) {
+            return self.diagnose_undelayed(&undelayed);
+        }
+        if !self.passes(&undelayed) {
+            return inconclusive("without delays, it has no result or fails in another way");
+        }
+
+        // The delays may only have changed which time, port or random number the case got.
+        if !(1..=self.variants / 2).all(|variant| self.fails(&with_other_inputs(plan, variant))) {
+            if self.passes(&Input::Port.vary(plan, 1)) {
+                return Diagnosis::new(Cause::Port);
+            }
+            if self.needs_time_of_day(plan) {
+                return Diagnosis::new(Cause::Clock);
+            }
+            if let Some(failing) = self.find_failing_inputs(&undelayed) {
+                return self.diagnose_undelayed(&failing);
+            }
+        }
+        self.diagnose_delays(plan, &undelayed)
+    }
+
+    /// Finds the cause of a failure that `plan` has without any delay.
+    fn diagnose_undelayed(&self, plan: &TestPlan) -> Diagnosis {
+        let Some(input) = self.find_needed_input(plan) else {
+            let mut stalled = plan.clone();
+            stalled.knobs.set(knobs::STALL, RACE_DELAY_MAX);
+            let passes_reordered =
+                |plan| (1..=VARIANTS).any(|variant| self.passes(&reseeded(plan, knobs::THREAD_SEED, variant)));
+            if passes_reordered(plan) || passes_reordered(&stalled) {
+                return delayed(Cause::Race, Nanos::ZERO);
+            }
+            return inconclusive("no single change makes it pass");
+        };
+        if matches!(input, Input::Port) || self.survives_reordering(plan) {
+            return Diagnosis::new(input.cause());
+        }
+        if self.needs_time_of_day(plan) {
+            return Diagnosis::new(Cause::Clock);
+        }
+
+        // Each of a runtime's threads has its own random numbers, so a single thread can separate the two sources.
+        let mut serial = plan.clone();
+        serial.knobs.set(knobs::TEST_THREADS, 1);
+        let failing = self.find_failing_inputs(&serial).filter(|failing| self.survives_reordering(failing));
+        match failing.and_then(|failing| self.find_needed_input(&failing)) {
+            Some(input) => Diagnosis::new(input.cause()),
+            None => inconclusive("it needs no delay, but both the order of threads and other sources affect it"),
+        }
+    }
+
+    /// Tells a race from a timing assumption, for a failure that needs the delays of `plan`.
+    fn diagnose_delays(&self, plan: &mut TestPlan, undelayed: &TestPlan) -> Diagnosis {
+        if self.longest_delay(plan) > RACE_DELAY_MAX {
+            let short = with_delay_limit(plan, RACE_DELAY_MAX);
+            let mut orders = (0..self.variants).map(|variant| reseeded(&short, knobs::THREAD_SEED, variant));
+            match orders.find(|order| self.fails(order)) {
+                Some(failing) => *plan = failing,
+                None if self.passes(&short) => return self.diagnose_long_delays(plan, undelayed),
+                None => return inconclusive("with short delays, it has no result or fails in another way"),
+            }
+        }
+        delayed(Cause::Race, self.longest_delay(plan))
+    }
+
+    /// Diagnoses a failure that short delays do not cause, and bisects the delay that it needs.
+    fn diagnose_long_delays(&self, plan: &mut TestPlan, undelayed: &TestPlan) -> Diagnosis {
+        if self.fails_with_more_time(plan, undelayed) {
+            let mut diagnosis = delayed(Cause::Race, self.longest_delay(plan));
+            diagnosis.why = Some("it does not recover when the delays stop and it has time to spare".to_owned());
+            return diagnosis;
+        }
+        let mut too_short = RACE_DELAY_MAX;
+        for _ in 0..self.variants / 2 {
+            let limit = Nanos(too_short.0.saturating_mul(self.longest_delay(plan).0).isqrt());
+            let shorter = with_delay_limit(plan, limit);
+            if self.fails(&shorter) {
+                *plan = shorter;
+            } else {
+                too_short = limit;
+            }
+        }
+        let delay = self.longest_delay(plan);
+        delayed(if delay > RACE_DELAY_MAX { Cause::Timing } else { Cause::Race }, delay)
+    }
+
+    /// Whether the case still fails if the delays stop so early that it has more time left than a whole run without
+    /// delays takes. It is then stuck, and not just late.
+    fn fails_with_more_time(&self, plan: &TestPlan, undelayed: &TestPlan) -> bool {
+        let duration_ns = |plan| self.reruns.result(plan).stats.simulated_ns;
+        let needed_ns = duration_ns(undelayed) + self.longest_delay(plan).0 + SPARE_TIME.0;
+        let Some(slack_ns) = duration_ns(plan).checked_sub(needed_ns) else { return false };
+        // The run gets a little shorter without its last delays.
+        let end_ns = (slack_ns - (slack_ns / 4).min(SPARE_TIME.0)).min(knobs::DAY.0);
+        let mut stopped = plan.clone();
+        stopped.knobs.set(knobs::DELAYS_END, Nanos(end_ns));
+        self.fails(&stopped) && duration_ns(&stopped) >= end_ns + needed_ns
+    }
+
+    /// Returns a source that makes the case pass when it alone changes.
+    fn find_needed_input(&self, plan: &TestPlan) -> Option<Input> {
+        (1..=VARIANTS).find_map(|variant| Input::ALL.into_iter().find(|input| self.passes(&input.vary(plan, variant))))
+    }
+
+    /// Returns a failing variant of the plan that differs in all sources but the threads.
+    fn find_failing_inputs(&self, plan: &TestPlan) -> Option<TestPlan> {
+        (1..=self.variants).map(|variant| with_other_inputs(plan, variant)).find(|other| self.fails(other))
+    }
+
+    fn survives_reordering(&self, plan: &TestPlan) -> bool {
+        (1..=CONFIRMATIONS).all(|variant| self.fails(&reseeded(plan, knobs::THREAD_SEED, variant)))
+    }
+
+    /// Whether moving the clock by hours makes the case pass, while nanoseconds do not. Those would matter too if the
+    /// clock only seeded the random timeouts of a race.
+    fn needs_time_of_day(&self, plan: &TestPlan) -> bool {
+        (1..=CONFIRMATIONS).all(|variant| {
+            self.passes(&Input::Clock.vary(plan, variant)) && self.fails(&with_later_clock(plan, variant))
+        })
+    }
+
+    /// Returns the longest delay in a failing run, or its sync time if that is longer.
+    fn longest_delay(&self, plan: &TestPlan) -> Nanos {
+        Nanos(RunNotes::from_result(&self.reruns.result(plan)).longest_delay_ns).max(plan.knobs.get(knobs::SYNC_TIME))
+    }
+
+    fn fails(&self, plan: &TestPlan) -> bool {
+        self.reruns.fails(plan, self.fingerprint)
+    }
+
+    /// Whether the case ran and passed. A run can also end without reaching it.
+    fn passes(&self, plan: &TestPlan) -> bool {
+        let result = self.reruns.result(plan);
+        let has_passed = match result.cases.iter().flatten().find(|case| Some(&*case.name) == self.case) {
+            Some(case) => case.outcome == CaseOutcome::Passed,
+            None => result.failures.is_empty(),
+        };
+        has_passed && !result.verdict.class.is_void() && !self.fails(plan)
+    }
+}
+
+fn inconclusive(why: &str) -> Diagnosis {
+    let mut diagnosis = Diagnosis::new(Cause::Inconclusive);
+    diagnosis.why = Some(why.to_owned());
+    diagnosis
+}
+
+/// Returns a diagnosis with the delay rounded up to two significant digits.
+fn delayed(cause: Cause, Nanos(delay_ns): Nanos) -> Diagnosis {
+    let insignificant_digits = delay_ns.checked_ilog10().unwrap_or(0).saturating_sub(1);
+    let mut diagnosis = Diagnosis::new(cause);
+    diagnosis.delay = Some(Nanos(delay_ns.next_multiple_of(10_u64.pow(insignificant_digits))));
+    diagnosis
+}
+
+/// Caps the plan's delays, stalls and syncs. A seed delays the same system calls, however long its delays are.
+fn with_delay_limit(plan: &TestPlan, limit: Nanos) -> TestPlan {
+    let mut plan = plan.clone();
+    for knob in DELAY_KNOBS {
+        if plan.knobs.get(knob) > limit {
+            plan.knobs.set(knob, limit);
+        }
+    }
+    plan
+}
+
+fn with_other_inputs(plan: &TestPlan, variant: u64) -> TestPlan {
+    Input::ALL.into_iter().fold(plan.clone(), |plan, input| input.vary(&plan, variant))
+}
+
+fn with_later_clock(plan: &TestPlan, shift_ns: u64) -> TestPlan {
+    let mut plan = plan.clone();
+    plan.knobs.set(knobs::CLOCK_START, Nanos((plan.knobs.get(knobs::CLOCK_START).0 + shift_ns) % knobs::DAY.0));
+    plan
+}
+
+/// Changes the seed in one of the plan's knobs. Variant 0 is the plan itself.
+fn reseeded(plan: &TestPlan, knob: Knob<u64>, variant: u64) -> TestPlan {
+    let mut plan = plan.clone();
+    if variant > 0 {
+        plan.knobs.set(knob, (plan.knobs.get(knob) + variant) % knobs::SOURCE_SEEDS);
+    }
+    plan
+}

@@ -1,0 +1,72 @@
+//! Tests the sources of variation of a standalone test, and the experiments that name the cause of a failure.
+
+use crate::{
+    folder::Folder,
+    outcome::{Sign::Is, expect},
+    own_tests::{SIMULATED, project, test},
+};
+
+/// The first case relies on a sleep. The second one waits in vain for a long time if its thread is late.
+const JOBS: &str = "
+import threading, time, unittest
+def is_done_in_time():
+    done = []
+    threading.Thread(target=lambda: (time.sleep(0.0005), done.append(1))).start()
+    time.sleep(0.1)
+    return bool(done)
+class Late(unittest.TestCase):
+    def test(self):
+        self.assertTrue(all([is_done_in_time() for _ in range(4)]))
+class Stuck(unittest.TestCase):
+    def test(self):
+        self.assertTrue(all([is_done_in_time() for _ in range(4)]) or threading.Event().wait(30))
+class Long(unittest.TestCase):
+    test_1 = test_2 = test_3 = lambda self: time.sleep(40)
+class Hung(Long):
+    test_4 = lambda self: time.sleep(4000)
+";
+
+fn with_jobs(class: &str) -> Folder {
+    let folder = project("");
+    folder.write("jobs.py", JOBS);
+    let test =
+        format!("command = '/usr/bin/python3 -m unittest jobs.{class}'\nsurroundings = 'shell'\ntimeout = '60s'");
+    folder.write("strict.toml", &format!("[test]\n{test}"));
+    folder.write("tolerant.toml", &format!("run.known = ['timing assumptions']\n[test]\n{test}"));
+    folder
+}
+
+#[test]
+fn experiments_name_the_source_that_a_failure_depends_on() {
+    for (check, cause) in [
+        ("[ $(date +%H) != 23 ] && [ $(date +%H) -ge 12 ] || [ $(date +%H%M) = 2300 ]", "clock"),
+        ("[ $(od -An -N1 -tu1 /dev/urandom) -lt 128 ]", "random"),
+        ("mkdir d; cd d; : >a; : >b; set -- $(ls -U); [ $1 = a ]", "directory-order"),
+    ] {
+        let line = format!("{SIMULATED} || {{ {check}; }}");
+        expect(test(&project(""), "--fail-fast --jobs 1", &line), 1, &[Is("/test_cases/0/cause", cause)]);
+    }
+}
+
+#[test]
+fn a_date_in_the_file_holds_unless_the_time_may_vary() {
+    let folder = project("");
+    for (more, status) in [("", 0), ("test.vary-time = true", 1)] {
+        folder.write("date.toml", &format!("run.date = 2030-01-01\ntest.command = '[ $(date +%H%M) = 0000 ]'\n{more}"));
+        expect(folder.line("run date.toml --seeds 1..2"), status, &[]);
+    }
+}
+
+#[test]
+fn known_tolerates_a_timing_assumption_but_not_a_case_that_is_stuck() {
+    let late = with_jobs("Late");
+    expect(late.line("run strict.toml --seed 4"), 1, &[]);
+    expect(late.line("run tolerant.toml --seed 4"), 0, &[]);
+    expect(with_jobs("Stuck").line("run tolerant.toml --seed 4"), 1, &[]);
+}
+
+#[test]
+fn the_timeout_starts_again_with_each_case() {
+    expect(with_jobs("Long").line("run strict.toml --seed 5"), 0, &[]);
+    expect(with_jobs("Hung").line("run strict.toml --seed 5"), 1, &[]);
+}
