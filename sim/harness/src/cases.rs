@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 /// `test-passes/RULE/CASE`.
 pub const TEST_CHECKER: &str = "test-passes";
 
+/// The entry of `known` that accepts every failed case that experiments show to be a timing assumption.
+#[doc(hidden)]
+pub const TIMING_ASSUMPTIONS: &str = "timing assumptions";
+
 /// The kind of [`Term`](crate::evidence::Term) with which a run reports that a test case failed, but was tolerated
 /// because it passed on a retry. The case's name follows the kind.
 pub(crate) const RETRIED_CASE: &str = "retried-case";

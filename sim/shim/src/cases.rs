@@ -15,7 +15,7 @@ use crate::{
 const ANNOUNCEMENT_BYTES_MAX: usize = 512;
 
 /// The second begins after one in this many clock reads. Runners differ in how often they read the clock themselves.
-const READS_PER_TURN: [u64; 3] = [2, 3, 6];
+const READS_PER_TURN: [u64; 3] = [2, 2, 5];
 
 /// How a runner can reach the end of a second between two cases, without disturbing any of them.
 enum Approach {
@@ -49,7 +49,8 @@ pub fn after_call(task: &mut Task, result: Result) {
             }
         }
     }
-    task.delays.cases.last_start_ns = task.now_ns();
+    let now_ns = task.now_ns();
+    task.delays.cases.record_start(now_ns);
 }
 
 /// Checks whether the `length` bytes that the current call wrote announce a case. Go's subtests do not count, because

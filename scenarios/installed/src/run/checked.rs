@@ -244,8 +244,14 @@ fn build_response(
         result.set_state(&FailureState { plan: plan.to_string(), disks: disks.collect(), failed, notes });
     } else {
         let compared = workloads::operations::compared_line_kinds(world);
-        if !compared.is_empty() || counts_all_jumps {
-            result.notes = result::SystemNotes::new(&RunNotes { compared, counts_all_jumps, ..RunNotes::default() });
+        let case_starts_ns = world.cluster().case_starts_ns();
+        if !compared.is_empty() || !case_starts_ns.is_empty() || counts_all_jumps {
+            result.notes = result::SystemNotes::new(&RunNotes {
+                compared,
+                case_starts_ns,
+                counts_all_jumps,
+                ..RunNotes::default()
+            });
         }
     }
     result.losses = std::mem::take(&mut world.cluster().losses.happened);
@@ -279,6 +285,7 @@ fn failure_notes(world: &mut World<'_>) -> RunNotes {
         longest_delay_ns: world.delays().longest_ns().max(stall_totals.longest_ns),
         groups_of_delays: stall_totals.groups,
         stalls,
+        case_starts_ns: world.cluster().case_starts_ns(),
         counts_all_jumps: world.cluster().counts_all_jumps(),
         test: workloads::test::notes(world),
         timed: workloads::test::timed_files(world),

@@ -34,7 +34,7 @@ pub struct FailureState {
 }
 
 /// The details of a failing run that later commands need to shrink the plan, explain the failure and save it as a
-/// regression test. They travel as JSON in [`RunResult::notes`]. A passing run sets only `compared`.
+/// regression test. They travel as JSON in [`RunResult::notes`]. A passing run sets only a few.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunNotes {
@@ -72,6 +72,9 @@ pub struct RunNotes {
     /// For each way of grouping thread delays and stalls, a bit mask of the groups in which at least one occurred.
     /// `shrink` disables these groups to find the delays that matter.
     pub groups_of_delays: [u64; GROUPINGS],
+    /// The simulated times at which the cases of a standalone test started, also for a passing run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub case_starts_ns: Vec<u64>,
     /// Where the threads stalled, for the failure report.
     pub stalls: Stalls,
     /// Set if this run confirmed a failure that a `sweep` step found: the power loss that it repeated as an ordinary

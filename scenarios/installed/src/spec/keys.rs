@@ -77,7 +77,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("test", "results", "", "JUnit XML or TAP reports from a runner that Reenact does not support; `*` matches any text in a name, and `-` means TAP in the output"),
     ("test", "directory", "the real one", "the path at which the test sees its copy of the system file's directory; also available as `$PROJECT`"),
     ("test", "env", "", "environment variables for the test"),
-    ("test", "timeout", "`15m`", "the test's timeout, in simulated time"),
+    ("test", "timeout", "`15m`", "the test's timeout, in simulated time; without servers, it starts again with each case"),
     ("test", "delay", "`300ms`", "the maximum delay of a thread or a sync, for a test without a system"),
     ("test", "vary-time", "`true` without `date`", "whether seeds start the clock of a test without servers up to a day after `date`"),
     ("test", "old-known-rules", "`true` without `surroundings` and `results`", "whether `known` follows the rules of release 0.5.0, so that an entry may give the short name of a case or its beginning"),

@@ -40,9 +40,6 @@ pub const OLD_KNOWN_RULES: &str = "old-known-rules";
 /// The `[test]` key that lets seeds start the clock up to a day after `date`.
 pub const VARY_TIME: &str = "vary-time";
 
-/// The entry of `known` that accepts every failed case that experiments show to be a timing assumption.
-pub const TIMING_ASSUMPTIONS: &str = "timing assumptions";
-
 /// The default for a test's `timeout`. It exceeds the ten minutes after which Go aborts a test and prints its stacks.
 const DEFAULT_TIMEOUT: Nanos = Nanos::secs(900);
 
@@ -77,7 +74,7 @@ pub struct Test {
     pub delay: Nanos,
     /// Whether random plans start the clock up to a day after `date`.
     pub varies_time: bool,
-    /// The fingerprints that the current run tolerates because of [`TIMING_ASSUMPTIONS`]. No file sets them.
+    /// The fingerprints that the current run tolerates as timing assumptions. No file sets them.
     pub timing_assumptions: Vec<String>,
     /// Whether the file has no `[node]`, so that the test is the only program.
     pub is_standalone: bool,

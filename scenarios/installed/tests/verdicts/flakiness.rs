@@ -18,6 +18,7 @@ class Late(unittest.TestCase):
     def test(self):
         self.assertTrue(all([is_done_in_time() for _ in range(4)]))
 class Stuck(unittest.TestCase):
+    test_slow = lambda self: time.sleep(50)
     def test(self):
         self.assertTrue(all([is_done_in_time() for _ in range(4)]) or threading.Event().wait(30))
 class Long(unittest.TestCase):
@@ -29,8 +30,8 @@ class Hung(Long):
 fn with_jobs(class: &str) -> Folder {
     let folder = project("");
     folder.write("jobs.py", JOBS);
-    let test =
-        format!("command = '/usr/bin/python3 -m unittest jobs.{class}'\nsurroundings = 'shell'\ntimeout = '60s'");
+    let command = format!("['/usr/bin/python3', '-m', 'unittest', 'jobs.{class}']");
+    let test = format!("command = {command}\nsurroundings = 'shell'\ntimeout = '60s'");
     folder.write("strict.toml", &format!("[test]\n{test}"));
     folder.write("tolerant.toml", &format!("run.known = ['timing assumptions']\n[test]\n{test}"));
     folder

@@ -59,6 +59,12 @@ impl Cluster {
         self.memory.delays().cases.last_start_ns
     }
 
+    /// Returns the simulated times at which the first test cases started.
+    #[doc(hidden)]
+    pub fn case_starts_ns(&mut self) -> Vec<u64> {
+        self.memory.delays().cases.starts_ns().to_vec()
+    }
+
     /// Restricts delays to the first `hosts` machines. With `switches`, the scheduler may also switch threads there at
     /// each wake-up and each mutex unlock. Call it before the first program starts.
     pub fn disturb_only(&mut self, hosts: usize, switches: bool) {

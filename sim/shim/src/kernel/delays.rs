@@ -39,6 +39,9 @@ const CALL_COUNT_MAX: u32 = 256;
 #[doc(hidden)]
 pub const SECOND_LEAD_NS: u64 = 2_000_000;
 
+/// The number of test cases whose start times are kept.
+const CASE_STARTS_MAX: usize = 1 << 14;
+
 /// Hashes the call site of a mutex unlock into a number beyond those of real system calls. The unlocks from that site
 /// can then be counted and delayed like a system call.
 pub(crate) fn unlock_call_number(return_address: usize) -> usize {
@@ -105,9 +108,26 @@ pub struct Cases {
     pub(crate) clock_reads: u64,
     /// The sum of the wall clock's steps between cases.
     pub(crate) stepped_ns: u64,
+    /// The start times of the first cases. Only the first `recorded` are valid.
+    starts_ns: [u64; CASE_STARTS_MAX],
+    recorded: usize,
 }
 
 impl Cases {
+    /// Returns the simulated times at which the first cases started.
+    pub fn starts_ns(&self) -> &[u64] {
+        &self.starts_ns[..self.recorded]
+    }
+
+    /// Notes that a case starts now.
+    pub(crate) fn record_start(&mut self, now_ns: u64) {
+        self.last_start_ns = now_ns;
+        if let Some(free) = self.starts_ns.get_mut(self.recorded) {
+            *free = now_ns;
+            self.recorded += 1;
+        }
+    }
+
     /// Derives the seed for the delays of the current case from that of the run.
     fn seed(&self, run_seed: u64) -> u64 {
         if self.started == 0 { run_seed } else { split(run_seed, self.started) }

@@ -3,11 +3,11 @@
 //! Almost any change can make a race disappear, so one passing rerun proves little. A source gets the blame only if the
 //! failure also survives changes to the order of threads. Delays get it only if several runs without them pass.
 
-use std::{cell::RefCell, rc::Rc};
+use std::{cell::RefCell, ops::Range, rc::Rc};
 
 use harness::{
     Plan,
-    cases::CaseOutcome,
+    cases::{CaseOutcome, TIMING_ASSUMPTIONS},
     cli::{
         interrupt,
         test::{Cause, Diagnosis, RACE_DELAY_MAX},
@@ -18,7 +18,7 @@ use harness::{
 
 use crate::{
     run::used::RunNotes,
-    spec::{Installed, kernel, knobs, test::TIMING_ASSUMPTIONS},
+    spec::{Installed, kernel, knobs},
 };
 
 /// How many values of a source an experiment tries.
@@ -36,7 +36,7 @@ const CONFIRMATIONS: u64 = 3;
 /// Each variant moves the clock by this much, which changes every digit of the time of day.
 const CLOCK_SHIFT_NS: u64 = 19_037_371_234_567;
 
-/// The spare time that a case gets after the delays stop, in addition to the duration of a run without delays.
+/// The spare time that a case gets after the delays stop, in addition to its duration without delays.
 const SPARE_TIME: Nanos = Nanos::secs(1);
 
 /// The knobs that limit how long a thread is held up.
@@ -222,7 +222,11 @@ impl Experiment<'_> {
 
     /// Diagnoses a failure that short delays do not cause, and bisects the delay that it needs.
     fn diagnose_long_delays(&self, plan: &mut TestPlan, undelayed: &TestPlan) -> Diagnosis {
-        if self.fails_with_more_time(plan, undelayed) {
+        // A test that reaches its timeout has already had extra time without delays.
+        let result = self.reruns.result(plan);
+        let has_hung = result.verdict.fingerprint == self.fingerprint
+            && RunNotes::from_result(&result).test.is_some_and(|notes| notes.hang.is_some());
+        if has_hung || self.fails_with_more_time(plan, undelayed) {
             let mut diagnosis = delayed(Cause::Race, self.longest_delay(plan));
             diagnosis.why = Some("it does not recover when the delays stop and it has time to spare".to_owned());
             return diagnosis;
@@ -241,17 +245,39 @@ impl Experiment<'_> {
         delayed(if delay > RACE_DELAY_MAX { Cause::Timing } else { Cause::Race }, delay)
     }
 
-    /// Whether the case still fails if the delays stop so early that it has more time left than a whole run without
-    /// delays takes. It is then stuck, and not just late.
+    /// Whether the case still fails if the delays stop so early that it has more time left than it needs in all without
+    /// delays. It is then stuck, and not just late.
     fn fails_with_more_time(&self, plan: &TestPlan, undelayed: &TestPlan) -> bool {
-        let duration_ns = |plan| self.reruns.result(plan).stats.simulated_ns;
-        let needed_ns = duration_ns(undelayed) + self.longest_delay(plan).0 + SPARE_TIME.0;
-        let Some(slack_ns) = duration_ns(plan).checked_sub(needed_ns) else { return false };
-        // The run gets a little shorter without its last delays.
-        let end_ns = (slack_ns - (slack_ns / 4).min(SPARE_TIME.0)).min(knobs::DAY.0);
-        let mut stopped = plan.clone();
-        stopped.knobs.set(knobs::DELAYS_END, Nanos(end_ns));
-        self.fails(&stopped) && duration_ns(&stopped) >= end_ns + needed_ns
+        let spare_ns = self.longest_delay(plan).0 + SPARE_TIME.0;
+        let stopped_at = |end_ns: u64| {
+            let mut stopped = plan.clone();
+            stopped.knobs.set(knobs::DELAYS_END, Nanos(end_ns.clamp(1, knobs::DAY.0)));
+            stopped
+        };
+
+        // The periods have no names. That of the failing case is the one whose delays turn a pass into the failure.
+        let usual_periods = self.case_periods(undelayed);
+        for (index, (period, usual)) in self.case_periods(plan).into_iter().zip(usual_periods).enumerate() {
+            let needed_ns = usual.end.saturating_sub(usual.start) + spare_ns;
+            let Some(slack_ns) = period.end.checked_sub(period.start + needed_ns) else { continue };
+            // The case gets a little shorter without its last delays.
+            let end_ns = period.start + slack_ns - (slack_ns / 4).min(SPARE_TIME.0);
+            let stopped = stopped_at(end_ns);
+            if self.fails(&stopped) {
+                let had_time = self.case_periods(&stopped).get(index).is_some_and(|it| it.end >= end_ns + needed_ns);
+                return had_time && !self.fails(&stopped_at(period.start));
+            }
+        }
+        false
+    }
+
+    /// Divides a run's simulated time at the starts of its cases. The first period includes the runner's own start.
+    fn case_periods(&self, plan: &TestPlan) -> Vec<Range<u64>> {
+        let result = self.reruns.result(plan);
+        let mut bounds = vec![0];
+        bounds.extend(RunNotes::from_result(&result).case_starts_ns.into_iter().skip(1));
+        bounds.push(result.stats.simulated_ns);
+        bounds.windows(2).map(|pair| pair[0]..pair[1]).collect()
     }
 
     /// Returns a source that makes the case pass when it alone changes.

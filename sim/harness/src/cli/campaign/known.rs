@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::{entry::KnownEntry, fault::FaultLabel};
 use crate::{
     any::AnyPlan,
+    cases::TIMING_ASSUMPTIONS,
     cli::output::{self, counted, text::inline},
     plan::field::quote,
     result::RunResult,
@@ -87,11 +88,11 @@ pub fn share_an_entry(entries: &[KnownEntry], one: &str, other: &str) -> bool {
 }
 
 /// Returns the text of each entry that matches none of the fingerprints in `hits`, the known failures that occurred.
-/// Entries for a whole class are never returned.
+/// Entries for a whole class, or for all timing assumptions, are never returned.
 pub fn unused_entries<'a>(entries: &'a [KnownEntry], hits: &BTreeMap<String, u64>) -> Vec<&'a str> {
     let is_used =
         |entry: &KnownEntry| entry.is_class() || hits.keys().any(|fingerprint| entry.matches_fingerprint(fingerprint));
-    entries.iter().filter(|entry| !is_used(entry)).map(KnownEntry::text).collect()
+    entries.iter().filter(|entry| !is_used(entry) && entry.text() != TIMING_ASSUMPTIONS).map(KnownEntry::text).collect()
 }
 
 /// Warns about each fingerprint that the entries accept only by the loose rules of release 0.5.0, because it may be a
