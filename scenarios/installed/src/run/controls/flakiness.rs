@@ -179,12 +179,14 @@ impl Experiment<'_> {
 
     /// Finds the cause of a failure that `plan` has without any delay.
     fn diagnose_undelayed(&self, plan: &TestPlan) -> Diagnosis {
+        let mut serial = plan.clone();
+        serial.knobs.set(knobs::TEST_THREADS, 1);
         let Some(input) = self.find_needed_input(plan) else {
             let mut stalled = plan.clone();
             stalled.knobs.set(knobs::STALL, RACE_DELAY_MAX);
             let passes_reordered =
                 |plan| (1..=VARIANTS).any(|variant| self.passes(&reseeded(plan, knobs::THREAD_SEED, variant)));
-            if passes_reordered(plan) || passes_reordered(&stalled) {
+            if passes_reordered(plan) || passes_reordered(&stalled) || self.passes(&serial) {
                 return delayed(Cause::Race, Nanos::ZERO);
             }
             return inconclusive("no single change makes it pass");
@@ -197,8 +199,6 @@ impl Experiment<'_> {
         }
 
         // Each of a runtime's threads has its own random numbers, so a single thread can separate the two sources.
-        let mut serial = plan.clone();
-        serial.knobs.set(knobs::TEST_THREADS, 1);
         let failing = self.find_failing_inputs(&serial).filter(|failing| self.survives_reordering(failing));
         match failing.and_then(|failing| self.find_needed_input(&failing)) {
             Some(input) => Diagnosis::new(input.cause()),
