@@ -211,7 +211,7 @@ impl Job {
             disks,
             enter_request: None,
             coverage: counts::CoverageRequest::default(),
-            compiled: test.map(|test| compile::commands(&plan.setup, test)),
+            compiled: test.map(|test| compile::commands_for_plan(plan, test)),
             swept: None,
             expected_state: ExpectedState::default(),
             recovery_ns: None,

@@ -11,6 +11,7 @@
 //! | `cases` | accumulates the parsed outcomes of one test program's cases |
 //! | `results` | decides from those outcomes and the exit statuses what failed |
 //! | `report` | holds that conclusion, and selects the output to show for a failure |
+//! | `selection` | makes a runner run only some cases, or shuffle them |
 //! | `summaries` | spots a failure in the output of a runner that could not be asked for results |
 
 mod cases;
@@ -18,6 +19,7 @@ mod junit;
 mod lines;
 mod report;
 mod results;
+mod selection;
 mod summaries;
 mod tap;
 
@@ -29,6 +31,7 @@ pub use self::{
     lines::rust_program_name,
     report::{TestReport, clean_output_line, excerpt, without_colours},
     results::{ResultCollector, ResultFiles, ResultsError, read_result_files, site_outside_cases},
+    selection::Selector,
     summaries::detect_hidden_failure,
 };
 use crate::spec::test::{EnvironmentMode, Test, shell_join};
@@ -66,12 +69,20 @@ const TAP_IN_OUTPUT: &str = "-";
 /// from there.
 const PYTHON_HOOK_VARIABLE: &str = r#"PYTHONPATH="$REENACT_RESULTS${PYTHONPATH:+:$PYTHONPATH}""#;
 
+/// The number of directory levels that `**/` covers in a pattern for reports. `sh` has no recursive patterns.
+const REPORT_DEPTH_MAX: usize = 16;
+
+/// The start of a command whose further words are a directory, and a command to run there.
+const IN_DIRECTORY: [&str; 3] = ["sh", "-c", r#"cd "$0" && exec "$@""#];
+
 /// Describes one test runner, such as `go test`: how to recognise its command, ask it for results, and interpret them.
 pub struct Runner {
     /// Looks for this runner in the words of a command. Returns the index of the word after which options can be added.
     find: fn(&[String]) -> Option<usize>,
     /// The tool that compiles the tests on the host, before the simulation. `None` if the command runs as it is.
     pub tool: Option<BuildTool>,
+    /// How to select and shuffle its cases, if Reenact can.
+    selector: Option<Selector>,
     /// Shell assignments of environment variables that ask the runner for results.
     variables: &'static str,
     /// Returns the command-line options that ask the runner for results, given the words of the user's command.
@@ -110,6 +121,7 @@ pub enum BuildTool {
 const UNKNOWN_RUNNER: Runner = Runner {
     find: |_| Some(0),
     tool: None,
+    selector: None,
     variables: PYTHON_HOOK_VARIABLE,
     options: |_| "",
     parse_line: lines::pass_through,
@@ -135,6 +147,7 @@ const RUNNERS: [Runner; 8] = [
     Runner {
         find: |words| find_subcommand(words, "go", &["test"]),
         tool: Some(BuildTool::Go),
+        selector: Some(Selector::Go),
         parse_line: lines::parse_go,
         fail_fast_options: &["-test.failfast"],
         reports_ends: true,
@@ -144,6 +157,7 @@ const RUNNERS: [Runner; 8] = [
     Runner {
         find: |words| find_subcommand(words, "cargo", &["test", "t"]),
         tool: Some(BuildTool::Cargo),
+        selector: Some(Selector::Libtest),
         parse_line: lines::parse_libtest,
         fail_fast_options: &["--fail-fast"],
         reports_ends: true,
@@ -173,6 +187,7 @@ const RUNNERS: [Runner; 8] = [
     },
     Runner {
         find: |words| find_program(words, &["pytest", "pytest-3", "py.test", "unittest"]),
+        selector: Some(Selector::Python),
         failure_statuses: &[1],
         ..UNKNOWN_RUNNER
     },
@@ -212,13 +227,15 @@ const RUNNERS: [Runner; 8] = [
 
 /// The shell commands that run a user's test in the simulation: one for each compiled test program, or else just the
 /// user's own command.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct TestCommands {
     pub parts: Vec<TestPart>,
     /// The maximum number of these commands that may run at the same time.
     pub parallel_max: u64,
     /// The shell command that runs Rust's doctests. They run only once, outside the simulation.
     pub doctests: Option<String>,
+    /// The code to append to the Python plugin, so that it selects or shuffles cases. Usually empty.
+    pub python_selection: String,
 }
 
 /// One separately started piece of a user's test: a compiled test program, or else the user's whole command.
@@ -230,12 +247,18 @@ pub struct TestPart {
     pub line: String,
     /// Whether it reports individual test cases. Otherwise, it counts as one case, which passes on exit status 0.
     pub has_cases: bool,
+    /// The root source file of a Rust program other than a library, which tells cases with equal names apart.
+    pub source: Option<String>,
 }
 
 impl TestCommands {
     /// Returns the commands for a test that runs as a single shell command, rather than as separate compiled programs.
     pub fn single(line: String) -> Self {
-        Self { parts: vec![TestPart { name: String::new(), line, has_cases: true }], parallel_max: 1, doctests: None }
+        Self {
+            parts: vec![TestPart { name: String::new(), line, has_cases: true, source: None }],
+            parallel_max: 1,
+            ..Self::default()
+        }
     }
 }
 
@@ -250,6 +273,14 @@ impl Runner {
             _ if test.results.is_some() => (&USER_REPORTS_RUNNER, 0),
             _ => found.unwrap_or((&UNKNOWN_RUNNER, 0)),
         }
+    }
+
+    /// Converts `cd DIRECTORY && WORDS` to a list of words in which [`Self::detect`] finds the runner. Returns `None`
+    /// unless it is a runner whose results do not depend on the directory.
+    pub fn in_directory(directory: &str, words: &[String]) -> Option<Vec<String>> {
+        let words = [&IN_DIRECTORY.map(str::to_owned)[..], &[directory.to_owned()], words].concat();
+        let runner = RUNNERS.iter().find(|runner| (runner.find)(&words).is_some())?;
+        runner.report_patterns.is_empty().then_some(words)
     }
 
     /// Whether the command is a shell script or an unknown program, which may call any number of test runners.
@@ -277,7 +308,14 @@ impl Runner {
 
         let user_pattern = test.results.as_deref().filter(|pattern| runner.ignores_status && *pattern != TAP_IN_OUTPUT);
         let patterns = runner.report_patterns.iter().copied().chain(user_pattern);
-        let reports = patterns.map(quote_glob).collect::<Vec<_>>().join(" ");
+        let expand = |pattern: &str| match pattern.split_once("**/") {
+            Some((base, rest)) if test.has_recursive_results => {
+                let at_depth = |depth| quote_glob(&format!("{base}{}{rest}", "*/".repeat(depth)));
+                (0..=REPORT_DEPTH_MAX).map(at_depth).collect::<Vec<_>>().join(" ")
+            }
+            _ => quote_glob(pattern),
+        };
+        let reports = patterns.map(expand).collect::<Vec<_>>().join(" ");
         match runner.variables {
             "" if reports.is_empty() => command,
             // Delete the reports of earlier runs, which must not count. Then copy the new ones to the results
@@ -293,11 +331,12 @@ impl Runner {
 
 /// Creates the directory to which a test runner writes its results, and puts Reenact's runner plugins ([`HOOKS`]) in
 /// it. The directory and its contents are writable by all users.
-pub fn prepare_results_directory(directory: &Path) -> io::Result<()> {
+pub fn prepare_results_directory(directory: &Path, commands: &TestCommands) -> io::Result<()> {
     let reports = directory.join(REPORTS_DIRECTORY);
     fs::create_dir_all(&reports)?;
     for (name, contents) in HOOKS {
-        fs::write(directory.join(name), contents)?;
+        let selection = if name == "sitecustomize.py" { &*commands.python_selection } else { "" };
+        fs::write(directory.join(name), [contents, selection].concat())?;
     }
 
     for path in HOOKS.iter().map(|(name, _)| directory.join(name)).chain([reports, directory.to_owned()]) {
@@ -328,10 +367,11 @@ fn find_program(words: &[String], names: &[&str]) -> Option<usize> {
     /// Words that directly precede the program to execute, as in `python -m pytest`.
     const LAUNCH_WORDS: [&str; 5] = ["-m", "run", "exec", "sh", "bash"];
 
+    let start = if words.iter().take(IN_DIRECTORY.len()).eq(IN_DIRECTORY) { IN_DIRECTORY.len() + 1 } else { 0 };
     let is_executed = |index: usize| {
-        index == 0 || has_file_name(&words[0], &WRAPPERS) || LAUNCH_WORDS.contains(&words[index - 1].as_str())
+        index == start || has_file_name(&words[start], &WRAPPERS) || LAUNCH_WORDS.contains(&words[index - 1].as_str())
     };
-    (0..words.len()).find(|&index| has_file_name(&words[index], names) && is_executed(index))
+    (start..words.len()).find(|&index| has_file_name(&words[index], names) && is_executed(index))
 }
 
 /// Returns the index of the subcommand if the command runs `tool` (Go or cargo) with one of the subcommands in `names`.

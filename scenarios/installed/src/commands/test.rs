@@ -5,6 +5,8 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `suite` | gives the harness the baseline and the experiments |
+//! | `isolate` | reruns a failing case alone, or with the earlier case that it depends on |
 //! | `baseline` | compares simulated runs without delays with one native (unsimulated) run |
 //! | `causes` | explains why a test case fails only under Reenact |
 //! | `delays` | diagnoses a failing case, and finds the source line of a race in Python |
@@ -12,6 +14,8 @@
 mod baseline;
 mod causes;
 mod delays;
+mod isolate;
+mod suite;
 
 use std::{
     env,
@@ -31,6 +35,7 @@ use harness::{
 
 use crate::{
     run::test::compile,
+    runners::{Runner, Selector},
     spec::{
         Installed, SystemFile, date, file,
         test::{self, PROJECT},
@@ -99,6 +104,9 @@ pub struct Args {
     /// Maximum delay of a thread, as on a busy host [default: 300ms]
     #[arg(long, value_name = "TIME", conflicts_with = "system")]
     delay: Option<Nanos>,
+    /// Runs the cases in another order with each seed; for `go test`, `cargo test`, pytest and unittest
+    #[arg(long)]
+    shuffle: bool,
     /// Prints the system file with this test, for `fuzz` and `replay --system`, and runs nothing
     #[arg(long)]
     print: bool,
@@ -121,12 +129,15 @@ impl Args {
     /// status.
     pub fn test(self) -> anyhow::Result<u8> {
         let system = self.system_with_test()?;
+        let test = system.test.clone().expect("the text has the table");
+        if test.shuffles && Selector::for_test(&test).is_none() {
+            return Err(Refused(Selector::CANNOT_SHUFFLE.to_owned()).into());
+        }
         if self.print {
             output::print(&format!("{}\n", test::without_shell_table(&system.text).trim_end()));
             return Ok(exit::PASSED);
         }
 
-        let test = system.test.clone().expect("the text has the table");
         progress::during("compiling the tests", || compile::commands(&system, &test))
             .map_err(|error| Refused(error.to_string()))?;
         let setup = |system| AnyPlan::from_setup::<Installed>(AnySystem::of::<Installed>(), system);
@@ -135,18 +146,19 @@ impl Args {
         }
 
         let run_timeout = self.runs.prepare(AnySystem::of::<Installed>())?;
-        let comparison = progress::during("comparing the test with a run without the simulation", || {
-            baseline::compare(&system, run_timeout)
+        let suite = progress::during("comparing the test with a run without the simulation", || {
+            suite::Suite::start(&system, run_timeout, self.runs.is_json())
         });
-        let system = comparison.system_ignoring_differences(&system)?;
-        cli::test::run_setup(setup(system), self.runs, Some(&comparison))
+        let system = suite.system_for_seeds(&system)?;
+        cli::test::run_setup(setup(system), self.runs, Some(&suite))
     }
 
     /// Returns the system file to run. It starts from the file on the command line, or else a minimal one, and adds a
     /// `[test]` table built from the arguments. If the file already has that table, it is used as it is, and an
     /// argument that would change the test is an error.
     fn system_with_test(&self) -> Result<SystemFile, Refused> {
-        let changes_test = !self.env.is_empty() || self.isolated || self.results.is_some() || self.timeout.is_some();
+        let changes_test =
+            !self.env.is_empty() || self.isolated || self.shuffle || self.results.is_some() || self.timeout.is_some();
         let (base_text, directory, has_known_entries) = match self.system.as_deref().map(file::read).transpose()? {
             Some(system) if system.test.is_some() && self.command.is_empty() && !changes_test => return Ok(system),
             Some(system) if system.test.is_some() => {
@@ -176,8 +188,8 @@ impl Args {
         let mut words = match &self.command[..] {
             // Trim the line, because a YAML block scalar ends with a newline.
             [line] if needs_no_shell(line.trim()) => compose::words::split(line.trim()).unwrap_or_default(),
-            // A line that needs a shell is not split.
-            [_] => Vec::new(),
+            // Any other line that needs a shell is not split.
+            [line] => runner_behind_cd(line.trim()).unwrap_or_default(),
             words => words.to_vec(),
         };
 
@@ -211,6 +223,9 @@ impl Args {
             text += &format!("surroundings = \"isolated\"\ndirectory = {}\n", quoted(project));
         } else {
             text += "surroundings = \"shell\"\n";
+        }
+        if self.shuffle {
+            text += "shuffle = true\n";
         }
         if let Some(pattern) = &self.results {
             text += &format!("results = {}\n", quoted(pattern));
@@ -303,6 +318,15 @@ fn is_name_char(c: char) -> bool {
 fn is_literal_assignment(word: &str) -> bool {
     let Some((name, value)) = word.split_once('=') else { return false };
     !name.is_empty() && name.chars().all(is_name_char) && !value.contains('$')
+}
+
+/// Returns the words for a line of the form `cd DIRECTORY && RUNNER`, so that Reenact can ask that runner for results.
+fn runner_behind_cd(line: &str) -> Option<Vec<String>> {
+    let split = |text: &str| needs_no_shell(text).then(|| compose::words::split(text).unwrap_or_default());
+    let (directory, command) = line.strip_prefix("cd ")?.split_once("&&")?;
+    let [directory] = &split(directory)?[..] else { return None };
+    let words = split(command).filter(|words| words.first().is_some_and(|program| !program.contains('=')))?;
+    Runner::in_directory(directory, &words)
 }
 
 /// Whether a command line can run without a shell, because all that a shell would do is split it into words and remove

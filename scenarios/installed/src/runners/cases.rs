@@ -147,6 +147,18 @@ impl Cases {
         name
     }
 
+    /// Renames a case that has ended, if it exists.
+    pub fn rename(&mut self, old: &str, new: &str) {
+        fn move_entry<T>(map: &mut BTreeMap<String, T>, old: &str, new: &str) {
+            if let Some(value) = map.remove(old) {
+                map.insert(new.to_owned(), value);
+            }
+        }
+        move_entry(&mut self.outcomes, old, new);
+        move_entry(&mut self.outputs, old, new);
+        move_entry(&mut self.unresolved, old, new);
+    }
+
     /// Records that a file, class or suite failed outside of its cases, for example in an import or a fixture.
     pub fn fail_group(&mut self, name: &str, output: &str) {
         self.failed_groups.insert(name.to_owned());

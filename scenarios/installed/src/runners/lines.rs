@@ -71,6 +71,8 @@ pub fn parse_go(cases: &mut Cases, line: &str) -> Option<String> {
             match event {
                 "PAUSE" => cases.end(&name),
                 "NAME" => {}
+                // Go prints no result for a benchmark that passes.
+                _ if case.starts_with("Benchmark") => {}
                 _ => cases.start(&name),
             }
             cases.current_go_case = Some(name);
@@ -254,13 +256,21 @@ fn record_ctest_result(cases: &mut Cases, name: &str, result: &str) {
 pub fn parse_maven(cases: &mut Cases, line: &str) -> Option<String> {
     let words: Vec<&str> = line.split_whitespace().skip_while(|word| word.starts_with('[')).collect();
     match words[..] {
-        ["Running", class] => cases.start(class),
+        // Tests print to the same output. Old releases of Surefire print no log level.
+        ["Running", class] if is_class_name(class) && (line.starts_with("[INFO]") || class.contains('.')) => {
+            cases.start(class)
+        }
         ["Tests", "run:", .., "in", class] => cases.end(class),
         // Maven skips the modules that come after a failed one.
         [.., dots, "SKIPPED"] if dots.starts_with("..") => cases.is_cut_short = true,
         _ => {}
     }
     Some(line.to_owned())
+}
+
+/// Whether a word consists of Java identifiers with dots between them.
+fn is_class_name(word: &str) -> bool {
+    word.split('.').all(|part| !part.is_empty() && part.chars().all(|c| c.is_alphanumeric() || "_$".contains(c)))
 }
 
 /// Parses prove's summary to find a test file that exited with an error although all of its cases passed, as in
@@ -327,6 +337,12 @@ mod tests {
                 "{events}"
             );
         }
+    }
+
+    #[test]
+    fn neither_a_benchmark_nor_a_log_line_is_a_running_case() {
+        assert_eq!(failed_and_running(parse_go, "=== RUN   BenchmarkSum\nPASS"), ["", ""]);
+        assert_eq!(failed_and_running(parse_maven, "[INFO] Running a.B\nRunning migrations..."), ["", "a.B"]);
     }
 
     #[test]

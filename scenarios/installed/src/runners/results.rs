@@ -63,6 +63,8 @@ struct PartState {
     /// Whether the program reports no cases, and so counts as a single case that passes on exit status 0.
     is_single_case: bool,
     has_started: bool,
+    /// See [`TestPart::source`].
+    source: Option<String>,
     /// `None` until the program exits. If it is still `None` at the end, a program that started has hung.
     exit_status: Option<ProcessStatus>,
     /// The lines of output, as the user sees them.
@@ -108,6 +110,7 @@ impl ResultCollector {
     /// the time is up. `time_limit` describes that time, for the message about a hang.
     pub fn conclude(mut self, files: &ResultFiles, time_limit: &str) -> TestReport {
         let problem = self.parse_files(files).err();
+        self.separate_equal_names();
         let has_hung = self.parts.iter().any(|part| part.has_started && part.exit_status.is_none());
         let mut report = TestReport { problem, has_hung, ..TestReport::default() };
 
@@ -136,6 +139,21 @@ impl ResultCollector {
             report.cases = Some(outcomes.iter().map(|(name, outcome)| TestCase::new(name, *outcome)).collect());
         }
         report
+    }
+
+    /// Adds the source file to the name of a case that two programs have, such as a package's library and binary.
+    fn separate_equal_names(&mut self) {
+        let mut counts = BTreeMap::<String, usize>::new();
+        for name in self.parts.iter().flat_map(|part| part.cases.outcomes.keys()) {
+            *counts.entry(name.clone()).or_default() += 1;
+        }
+        counts.retain(|_, count| *count > 1);
+        for PartState { cases, source, .. } in &mut self.parts {
+            let Some(source) = source else { continue };
+            for name in counts.keys() {
+                cases.rename(name, &format!("{name} ({source})"));
+            }
+        }
     }
 
     /// Adds the cases from the events of Reenact's runner plugins, from TAP in the output, and from report files. Does
@@ -172,7 +190,7 @@ impl PartState {
         // A script that calls several runners may well stop after one that failed.
         cases.is_cut_short =
             runner.is_script() || part.line.split([' ', '=']).any(|word| runner.fail_fast_options.contains(&word));
-        Self { cases, is_single_case: !part.has_cases, ..Self::default() }
+        Self { cases, is_single_case: !part.has_cases, source: part.source.clone(), ..Self::default() }
     }
 
     /// Adds the cases from the TAP report at `path`, relative to the reports directory, and notes if it is incomplete.

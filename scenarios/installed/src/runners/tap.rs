@@ -22,7 +22,7 @@ struct TestPoint {
 /// Parses TAP, and adds its test cases to `cases`. Their names are prefixed with `file`, unless that is empty.
 ///
 /// Returns whether the report is complete: it did not bail out, and has as many top-level results as its `1..N` lines
-/// announce, if there are any.
+/// announce. Only informal output without a `TAP version` line may omit them.
 pub fn parse(cases: &mut Cases, file: &str, tap: &str) -> bool {
     let mut points: Vec<TestPoint> = Vec::new();
     let mut planned_count = None;
@@ -66,7 +66,8 @@ pub fn parse(cases: &mut Cases, file: &str, tap: &str) -> bool {
             cases.resolve(&name);
         }
     }
-    !has_bailed_out && planned_count.is_none_or(|planned| planned == top_level_count)
+    let needs_plan = tap.lines().any(|line| line.starts_with("TAP version "));
+    !has_bailed_out && planned_count.map_or(!needs_plan, |planned| planned == top_level_count)
 }
 
 /// Tracks whether a TAP line is inside a YAML diagnostics block. `open` is the indentation of the block that was open
@@ -153,6 +154,7 @@ mod tests {
         let expected =
             [("3", Skipped), ("a #1 #2", Passed), ("later", Tolerated), ("outer", Failed), ("outer > inner", Failed)];
         assert_eq!((found, cases.failed()), (expected.to_vec(), vec!["outer > inner"]));
+        assert!(!parse(&mut cases, "", "TAP version 14\nok 1"));
         assert!(!parse(&mut cases, "a.t", "1..2\nok 1") && !parse(&mut cases, "", "ok 1\nBail out!"));
     }
 }

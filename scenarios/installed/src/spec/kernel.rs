@@ -107,6 +107,11 @@ pub fn keeps_quoted_messages(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL
 }
 
+/// Whether `**/` in a test's `results` covers several levels of directories.
+pub fn has_recursive_results(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_6_0_KERNEL
+}
+
 /// Whether a Python fork server imports the codec for hostnames in advance.
 pub fn preloads_hostname_codec(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL

@@ -76,6 +76,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("test", "surroundings", "", "`shell`: the test runs with your user, variables and files; `isolated`: it runs as root, with only `env` and an empty home directory; without this key, it is isolated, and Reenact does not ask its runner for results"),
     ("test", "results", "", "JUnit XML or TAP reports from a runner that Reenact does not support; `*` matches any text in a name, and `-` means TAP in the output"),
     ("test", "directory", "the real one", "the path at which the test sees its copy of the system file's directory; also available as `$PROJECT`"),
+    ("test", "shuffle", "`false`", "whether each seed runs the cases in another order"),
     ("test", "env", "", "environment variables for the test"),
     ("test", "timeout", "`15m`", "the test's timeout, in simulated time; without servers, it starts again with each case"),
     ("test", "delay", "`300ms`", "the maximum delay of a thread or a sync, for a test without a system"),

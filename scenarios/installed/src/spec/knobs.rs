@@ -115,6 +115,9 @@ knobs_with_usage! {
     /// Whether all processes count their jumps, so that any busy loop ends. Reenact sets it. It needs kernel 4.
     COUNT_JUMPS "count-jumps": bool = false, false => true,
         is_fault: false, expected_for: [];
+    /// If not 0, this seed shuffles the cases of a test without servers.
+    SHUFFLE_SEED "shuffle-seed": u64 = 0, 0 => SOURCE_SEEDS,
+        is_fault: false, expected_for: [];
     /// The number of threads that Go, tokio and the tests of Rust use, in a test and on nodes with stalls.
     TEST_THREADS "test-threads": u64 = 1, 1 => 16,
         is_fault: false, expected_for: [AnyTest];

@@ -20,8 +20,8 @@ use super::{
     workloads,
 };
 
-/// The top-level tables that a system file may contain. Reenact itself adds `shell` and `baseline` for a test.
-const TOP_LEVEL_TABLES: [&str; 13] = [
+/// The top-level tables that a system file may contain. Reenact itself adds the last three for a test.
+const TOP_LEVEL_TABLES: [&str; 14] = [
     "node",
     "images",
     "client",
@@ -35,9 +35,16 @@ const TOP_LEVEL_TABLES: [&str; 13] = [
     "path",
     "shell",
     "baseline",
+    "rerun",
 ];
 
 impl SystemFile {
+    /// Returns this file with a `[rerun]` table, and with the same choices. Returns `None` if that is not a valid file.
+    pub(crate) fn with_rerun(&self, rerun: &super::test::Rerun) -> Option<Self> {
+        let file = Self::parse(&rerun.add_to(&self.text), &self.directory).ok()?;
+        Some(super::choices::carry_over(&file, self).0)
+    }
+
     /// Parses the text of a system file that the user wrote, and checks that it can produce random plans with both the
     /// smallest and the largest value of each `count` list. `directory` is the one that contains the file.
     pub fn parse(text: &str, directory: &str) -> Result<Self, PlanError> {

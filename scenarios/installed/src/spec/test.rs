@@ -4,6 +4,7 @@
 //! servers itself. Otherwise, it runs on the first client's machine after the faults end.
 
 mod harmless;
+mod rerun;
 mod shell;
 
 use std::path::Path;
@@ -18,6 +19,7 @@ use machine::kernel::delays::GROUPINGS;
 
 pub use self::{
     harmless::describes_cargo_package,
+    rerun::Rerun,
     shell::{Shell, has_secret_word, has_url_credentials, without_shell_table},
 };
 use super::{
@@ -84,6 +86,12 @@ pub struct Test {
     pub shell: Option<Shell>,
     /// A pattern for the test's JUnit XML or TAP reports, or `-` if it prints TAP to its output.
     pub results: Option<String>,
+    /// Whether `**/` in `results` covers several levels. Only a run with an old kernel version turns this off.
+    pub has_recursive_results: bool,
+    /// Whether each seed runs the cases in another order.
+    pub shuffles: bool,
+    /// The cases and the failure that a plan is limited to.
+    pub rerun: Rerun,
     /// Fingerprints of failures to ignore. A comparison with an unsimulated run showed that they are not the test's
     /// fault.
     pub baseline_differences: Vec<String>,
@@ -166,6 +174,9 @@ impl Test {
             environment_mode: mode,
             shell,
             results,
+            has_recursive_results: true,
+            shuffles: table.optional("shuffle")?.unwrap_or(false),
+            rerun: Rerun::read(file)?,
             baseline_differences,
             has_old_known_rules,
         }))

@@ -173,3 +173,34 @@ fn a_hang_shows_the_stacks_and_the_way_to_a_debugger_and_the_log_keeps_tabs() {
     let (_, log) = folder.run(&["replay", "target/reenact/faults-1.toml", "--log", "info"]);
     assert!(log.contains("test: 12\t34"), "{log}");
 }
+
+#[test]
+fn each_failing_case_is_the_verdict_of_a_plan() {
+    let folder = with_cases("check one false; check two false");
+    let found = expect(test(&folder, "--results - --seed 1", "sh check.sh"), 1, &[]);
+    for (index, name) in ["one", "two"].into_iter().enumerate() {
+        let plan = found.json["test_cases"][index]["plan"].as_str().unwrap();
+        expect(folder.line(&format!("replay {plan}")), 1, &[Subject(name)]);
+    }
+    expect(folder.run(&["test", "--shuffle", "--", "sh check.sh"]), 2, &[Prints("`shuffle` needs")]);
+}
+
+#[test]
+fn shuffling_finds_the_earlier_case_and_removing_the_failing_one_is_no_fix() {
+    let source = "import unittest\nused = []\nclass T(unittest.TestCase):
+    def test_clean(self): assert not used
+    def test_other(self): pass
+    def test_uses(self): used.append(1)\n";
+    let folder = project("");
+    folder.write("test_a.py", source);
+    let found = expect(test(&folder, "--shuffle --fail-fast --delay 0s", "python3 -m unittest"), 1, &[]);
+    assert_eq!(causes(&found), ["test_a.T.test_clean earlier-case"]);
+    let case = &found.json["test_cases"][0];
+    assert_eq!(case["why"], "it passes alone, and fails after `test_a.T.test_uses`");
+
+    let replay = format!("replay {} --present", case["plan"].as_str().unwrap());
+    for (old, new, status) in [("pass", "1 / 1", 1), ("test_clean", "clean", 3), ("used.append(1)", "pass", 0)] {
+        folder.write("test_a.py", &source.replace(old, new));
+        expect(folder.line(&replay), status, &[]);
+    }
+}

@@ -45,7 +45,7 @@ use crate::{
             text,
         },
         seeds::Seeds,
-        test::Experiments,
+        test::{EARLY_LINES_MAX, Experiments},
         tested::{Paths, TestedSystem},
         worker::Job,
     },
@@ -212,12 +212,12 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
 /// [`report`].
 pub(super) fn run_scenarios(jobs: &Jobs<'_>) -> anyhow::Result<Summary> {
     let first = jobs.first_job();
-    let skips_seeds =
-        matches!(jobs.kind, RunKind::StandaloneTest(test) if test.baseline().reason_to_skip_seeds.is_some());
+    let skips_seeds = matches!(jobs.kind, RunKind::StandaloneTest(test) if test.skips_seeds());
     let results = if skips_seeds { Results::default() } else { run_all(jobs, first)? };
     // The summary needs only the system file. Every plan contains it, including that of a failed recording run.
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
-    Ok(Summary::new(&setup, results, jobs.kind, &jobs.args.out))
+    let pool = jobs.args.pool.pool(setup.system);
+    Ok(Summary::new(&setup, results, jobs.kind, &pool, &jobs.args.out))
 }
 
 impl<'a> Jobs<'a> {
@@ -303,17 +303,22 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     let build = LazyCell::new(campaign::build_id);
     let pool = Pool { collect_report: true, ..args.pool.confirming_pool(system) };
     let pool = tested.setup().map_or(pool, |setup| pool.with_directory_listing(setup));
+    let is_test = matches!(jobs.kind, RunKind::StandaloneTest(_));
     let runner = PlanRunner {
         pool,
         options,
         generate_plan: &|number| jobs.plan(number),
-        will_keep: &|plan, done| !campaign::known::accepts(&plan.body.known_failures, plan, &done.result),
+        will_keep: &|plan, done| {
+            let is_long_suite = is_test && cases::is_long_suite(&done.result);
+            !is_long_suite && !campaign::known::accepts(&plan.body.known_failures, plan, &done.result)
+        },
         stop_if_setup_fails: system.needs_system_file,
     };
 
     let mut results = Results::default();
     let mut first_failures = BTreeMap::<Symptom, FirstFailure>::new();
     let mut cancellation = None;
+    let mut announced = BTreeSet::new();
     // The range is empty if there are no jobs at all.
     let first_number = (first..total).take(1);
     let mut numbers = first_number.chain((0..total).filter(|number| *number != first));
@@ -326,6 +331,11 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
             bar.set_message(format!("{}: {}", plan.title(), any_failure::class_label(class)));
         }
         results.test_cases.add(&done.result);
+        results.system_calls += done.result.stats.steps;
+        let counts_cases = is_test && !results.test_cases.is_empty();
+        if counts_cases {
+            bar.set_message(results.test_cases.progress());
+        }
         if jobs.server.wants_all() {
             results.ci_cases.insert(number, Case::for_run(&plan, &done.result));
         }
@@ -346,19 +356,33 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
             && let Ok(files) = &failure.files
             && class.is_violation()
             && !failure.is_known()
-            && first_failures.keys().all(|symptom| symptom.fingerprint != *fingerprint)
+            && announced.insert(fingerprint.clone())
         {
             let line = format!("failed with {}, saved as {}\n", text::inline(fingerprint), files.plan.display());
             bar.suspend(|| output::print_error(&line));
         }
-        if !failure.is_known() && first_failures.get(&failure.symptom).is_none_or(|first| number < first.number) {
+        if is_test && !args.json && !failure.is_known() {
+            let unseen = cases::new_failures(&failure).filter(|other| announced.insert(other.fingerprint.clone()));
+            for other in unseen.take(EARLY_LINES_MAX) {
+                let line =
+                    format!("seed {} also failed with {}\n", failure.plan.seed, text::inline(&other.fingerprint));
+                bar.suspend(|| output::print_error(&line));
+            }
+        }
+        let is_long_suite = is_test && cases::is_long_suite(&failure.done.result);
+        if !is_long_suite
+            && !failure.is_known()
+            && first_failures.get(&failure.symptom).is_none_or(|first| number < first.number)
+        {
             first_failures.insert(failure.symptom.clone(), FirstFailure { number, history });
         }
 
         let matches_until = args.until.is_reached(&failure.plan.body.known_failures, &failure.plan, &failure.done);
         let stops = (args.fail_fast && !failure.is_known()) || matches_until;
         results.failures.insert(number, failure);
-        bar.set_message(format!("{} failed", results.failures.len()));
+        if !counts_cases {
+            bar.set_message(format!("{} failed", results.failures.len()));
+        }
         // While this guard lives, other threads abort the preliminary runs with which they generate further plans.
         cancellation = stops.then(interrupt::Cancellation::begin);
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -376,7 +400,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
 fn add_pages_of_known_failures(runner: &PlanRunner<'_>, results: &mut Results, out: &Path) -> std::io::Result<()> {
     let mut fingerprints = BTreeSet::new();
     let build = LazyCell::new(campaign::build_id);
-    for FailedRun { plan, done, files, .. } in results.failures.values_mut() {
+    for FailedRun { plan, done, files, .. } in results.failures.values_mut().filter(|run| run.is_known()) {
         if done.is_second_run_skipped && fingerprints.insert(done.result.verdict.fingerprint.clone()) {
             let job = Job { options: runner.options.clone(), ..Job::new(done.number, plan) };
             runner.pool.add_report(job, done)?;

@@ -8,8 +8,9 @@ mod experiments;
 
 use std::{path::PathBuf, time::Duration};
 
+pub(super) use self::experiments::EARLY_LINES_MAX;
 #[doc(hidden)]
-pub use self::experiments::{Baseline, Cause, Diagnosis, Experiments, Finding, RACE_DELAY_MAX};
+pub use self::experiments::{Baseline, CaseFailure, CaseStudy, Cause, Diagnosis, Experiments, Finding, RACE_DELAY_MAX};
 use crate::{
     any::{AnyPlan, AnySystem},
     cli::{
@@ -63,6 +64,12 @@ pub struct Args {
 }
 
 impl Args {
+    /// Whether the command prints only JSON.
+    #[doc(hidden)]
+    pub fn is_json(&self) -> bool {
+        self.json
+    }
+
     /// Validates the output paths, and installs the signal handler so that Ctrl-C stops the runs gracefully. Returns
     /// the wall-clock timeout for one run.
     #[doc(hidden)]
@@ -108,8 +115,8 @@ impl<S: System> Experiments for CallbackExperiments<S> {
         Some((self.diagnose)(&plan.typed(), &result.clone().into()))
     }
 
-    fn diagnose(&self, _: &AnyPlan, _: &RunResult, _: &str) -> Diagnosis {
-        Diagnosis::new(Cause::Inconclusive)
+    fn study(&self, _: &CaseFailure<'_>) -> CaseStudy {
+        CaseStudy { diagnosis: Diagnosis::new(Cause::Inconclusive), run: None, spent_calls: 0 }
     }
 }
 

@@ -86,6 +86,12 @@ impl Confined {
     /// Runs `command` with these permissions, and waits for it. It starts this executable as an isolated process, whose
     /// `main` function must call [`Confined::inside`].
     pub fn run(&self, command: &Command) -> Result<Finished, MachineError> {
+        self.run_until(command, || false)
+    }
+
+    /// Runs `command` like [`Confined::run`], but kills it and fails as soon as `is_stopped` returns true.
+    #[doc(hidden)]
+    pub fn run_until(&self, command: &Command, is_stopped: fn() -> bool) -> Result<Finished, MachineError> {
         let directory = command.get_current_dir().unwrap_or(Path::new("."));
         let job = Job {
             limits: self.clone(),
@@ -102,12 +108,22 @@ impl Confined {
         // Ctrl-C must kill the intermediate process outside the namespace, which takes the command down with it.
         isolate::use_default_signal_actions(&mut isolated);
         isolate::isolate_for_user(&mut isolated, self.has_network);
-        let output = isolated.stdin(Stdio::null()).stderr(Stdio::inherit()).output().map_err(control::spawn_error)?;
+        let mut child = isolated.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().map_err(control::spawn_error)?;
+        let pipe = child.stdout.take().expect("standard output is a pipe");
+        let reader = thread::spawn(|| io::read_to_string(pipe));
+        while !reader.is_finished() {
+            if is_stopped() {
+                child.kill().context("stop the isolated process")?;
+            }
+            thread::sleep(EXIT_POLL_INTERVAL);
+        }
+        let status = child.wait().context("wait for the isolated process")?;
+        let output = reader.join().expect("reading does not panic").context("read from the isolated process")?;
         root::disk_layers::remove_abandoned();
 
-        let result = match serde_json::from_slice::<Result<Finished, String>>(&output.stdout) {
+        let result = match serde_json::from_str::<Result<Finished, String>>(&output) {
             Ok(response) => response.map_err(io::Error::other),
-            Err(_) => Err(io::Error::other(format!("the isolated process ended with {}", output.status))),
+            Err(_) => Err(io::Error::other(format!("the isolated process ended with {status}"))),
         };
         result.context("run the command in isolation")
     }

@@ -1,6 +1,6 @@
 //! Compares a test's results in the simulation with those of one native (unsimulated) run, case by case.
 //!
-//! This happens before `reenact test` tries any seeds. The simulated runs here are *undelayed*: they inject none of the
+//! This starts before `reenact test` tries any seeds. The simulated runs here are *undelayed*: they inject none of the
 //! long thread delays that seeds do. If a case passes natively but fails in every undelayed run, that says more about
 //! the simulation than about the test. The seeds then ignore that failure, so that it cannot hide others, and the
 //! command gives no verdict for the case.
@@ -9,7 +9,8 @@ use std::{
     cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     io,
-    time::{Duration, Instant},
+    sync::Arc,
+    time::Duration,
 };
 
 use harness::{
@@ -20,7 +21,7 @@ use harness::{
         input::Refused,
         interrupt,
         output::counted,
-        test::{Always, Baseline, Cause, Diagnosis, Experiments, Finding},
+        test::{Always, Baseline, Cause, Finding},
     },
     failure::ReportedFailure,
     plan::{Nanos, field::quote},
@@ -29,14 +30,18 @@ use harness::{
     verdict::Class,
 };
 
-use super::{causes, delays};
+use super::causes;
 use crate::{
     check::NO_CASE_RAN,
     log_tail::cases_run,
     run::{self, test::baseline::NativeTest, used::RunNotes, without_faults},
-    runners::{ResultsError, TestReport, clean_output_line},
+    runners::{ResultsError, Selector, TestReport, clean_output_line},
     search::Planner,
-    spec::{Installed, SystemFile, knobs, secrets::Mask, test::Test},
+    spec::{
+        Installed, SystemFile, knobs,
+        secrets::Mask,
+        test::{Rerun, Test},
+    },
 };
 
 /// The seed of the first simulated run without thread delays, which is compared with a native run. It is far above the
@@ -51,7 +56,7 @@ const UNDELAYED_RUNS_MAX: usize = 10;
 /// expensive: the case also fails natively, is only skipped, or belongs to a long test.
 const UNDELAYED_RUNS_MIN: usize = 3;
 
-/// Limits the cost of comparing a test with its native run. Once the simulated runs have made this many system calls in
+/// Limits the cost of comparing a test with its native run. Once the reruns have made this many system calls in
 /// total, and [`UNDELAYED_RUNS_MIN`] of them are done, no further one starts.
 const SYSTEM_CALL_BUDGET: u64 = 1_500_000;
 
@@ -76,12 +81,11 @@ const HUNG_TEST_TIME_MAX: Nanos = Nanos::secs(30);
 /// The number of lines that are kept at each end of a failing case's output. The middle is cut out.
 const OUTPUT_LINES_PER_END: usize = 6;
 
-/// The outcome of comparing a test's simulated runs without delays with its native (unsimulated) run. The harness
-/// consults it, through [`Experiments`], to explain the failures of the seeds.
+/// The outcome of comparing a test's simulated runs without delays with its native (unsimulated) run.
 #[derive(Default)]
 pub struct Comparison {
     /// The findings and notes that the harness prints.
-    baseline: Baseline,
+    pub baseline: Baseline,
     /// The fingerprints of the failures that Reenact itself causes, through its simulation or its isolation from the
     /// host. The seeds ignore them.
     differences: Vec<String>,
@@ -89,15 +93,13 @@ pub struct Comparison {
     undelayed_failures: Vec<Vec<String>>,
     /// The error message if the native run produced no result.
     native_error: Option<String>,
-    /// The wall-clock limit for one simulated run.
-    run_timeout: Duration,
 }
 
 /// The name of the test case that a failure belongs to, or `None` if the test failed as a whole.
 type CaseKey = Option<String>;
 
 /// A simulated run of the test without injected delays or faults, apart from stalls of at most [`SHORT_STALL`].
-struct UndelayedRun {
+pub struct UndelayedRun {
     plan: Plan<Installed>,
     result: RunResult,
 }
@@ -125,26 +127,30 @@ enum NativeRunError {
     Results(ResultsError),
 }
 
-/// Runs the system file's test in the simulation without delays, and once natively, and compares the results of its
-/// cases. `run_timeout` is the wall-clock limit for one simulated run.
-pub fn compare(system: &SystemFile, run_timeout: Duration) -> Comparison {
+/// Runs the system file's test natively, and compares its cases with those of the `first` simulated run, which took
+/// `first_wall_time`. `run_timeout` is the wall-clock limit for one simulated run.
+pub fn compare(
+    system: &SystemFile,
+    first: UndelayedRun,
+    first_wall_time: Duration,
+    run_timeout: Duration,
+) -> Comparison {
     let test = system.test.as_ref().expect("the system file has a test");
-    let started = Instant::now();
-    let first_run_index = 0;
-    let mut runs = vec![UndelayedRun::run(system, first_run_index, run_timeout)];
-    let mut comparison = Comparison { run_timeout, ..Comparison::default() };
+    let mut runs = vec![first];
+    let mut comparison = Comparison::default();
     if !runs[0].has_results() || interrupt::happened() {
         let why = runs[0].result.verdict.detail.lines().next().unwrap_or_default();
         comparison.baseline.notes.push(format!("there is no baseline, because the first run has no verdict: {why}"));
         return comparison;
     }
 
-    match NativeRun::run(&runs[0], test, started.elapsed()) {
+    match NativeRun::run(&runs[0], test, first_wall_time) {
         Ok(native) => {
             // Narrow the suspects down to the cases that go wrong in every undelayed run.
             let mut suspects = runs[0].suspects(&native);
             while needs_more_runs(&runs, &suspects, &native) {
-                let run = UndelayedRun::run(system, runs.len() as u64, run_timeout);
+                let run = rerun_suspects(system, &runs, &suspects, &native, run_timeout)
+                    .unwrap_or_else(|| UndelayedRun::run(system, runs.len() as u64, run_timeout));
                 let repeated = run.suspects(&native);
                 suspects.retain(|case, _| repeated.contains_key(case));
                 runs.push(run);
@@ -157,7 +163,11 @@ pub fn compare(system: &SystemFile, run_timeout: Duration) -> Comparison {
             comparison.add_races(&runs, &consistent_cases, &native);
             comparison.run_doctests(&native, system);
 
+            comparison.baseline.case_count = native.outcomes.len();
             let notes = &mut comparison.baseline.notes;
+            if !test.shuffles && native.outcomes.len() > 1 && Selector::for_test(test).is_some() {
+                notes.push("the cases kept their order; `--shuffle` varies it".to_owned());
+            }
             for name in &native.report.retried {
                 notes.push(format!("without the simulation, `{name}` passed only on a retry"));
             }
@@ -178,10 +188,29 @@ pub fn compare(system: &SystemFile, run_timeout: Duration) -> Comparison {
     comparison
 }
 
+/// Runs only the `suspects` again. Returns `None` if the whole suite must run instead: the runner cannot select them,
+/// or one of them has never gone wrong without the other cases.
+fn rerun_suspects(
+    system: &SystemFile,
+    runs: &[UndelayedRun],
+    suspects: &BTreeMap<CaseKey, Finding>,
+    native: &NativeRun,
+    run_timeout: Duration,
+) -> Option<UndelayedRun> {
+    Selector::for_test(system.test.as_ref()?).filter(|_| suspects.len() < runs[0].cases().len())?;
+    let cases = suspects.keys().cloned().collect::<Option<_>>()?;
+    let narrowed = system.with_rerun(&Rerun { cases, ..Rerun::default() })?;
+    let run = UndelayedRun::run(&narrowed, runs.len() as u64, run_timeout);
+
+    let repeated = run.suspects(native);
+    let is_repeated = |case| repeated.contains_key(case) && run.has_failure(case) == runs[0].has_failure(case);
+    (runs.iter().any(UndelayedRun::is_partial) || suspects.keys().all(is_repeated)).then_some(run)
+}
+
 /// Whether another simulated run without delays is needed to confirm the `suspects`, the cases that went wrong in all
 /// `runs` so far.
 fn needs_more_runs(runs: &[UndelayedRun], suspects: &BTreeMap<CaseKey, Finding>, native: &NativeRun) -> bool {
-    let system_calls: u64 = runs.iter().map(|run| run.result.stats.steps).sum();
+    let system_calls: u64 = runs.iter().skip(1).map(|run| run.result.stats.steps).sum();
     let may_be_race = suspects.keys().any(|case| !native.has_failure(case) && runs[0].has_failure(case));
     let runs_wanted =
         if may_be_race && system_calls < SYSTEM_CALL_BUDGET { UNDELAYED_RUNS_MAX } else { UNDELAYED_RUNS_MIN };
@@ -196,7 +225,7 @@ fn belongs_to_case(failure: &ReportedFailure, case: &CaseKey) -> bool {
 impl UndelayedRun {
     /// Runs the test once in the simulation, without faults or long delays. The zero-based `index` selects the seed and
     /// the thread count.
-    fn run(system: &SystemFile, index: u64, run_timeout: Duration) -> Self {
+    pub fn run(system: &SystemFile, index: u64, run_timeout: Duration) -> Self {
         let seed = FIRST_UNDELAYED_SEED + index;
         let generated = Planner::new(system).plan(Installed::swarm().name, seed, &GenerateOptions::default());
         let mut plan = without_faults(&generated);
@@ -212,13 +241,22 @@ impl UndelayedRun {
         Self { plan, result }
     }
 
+    pub fn has_passed(&self) -> bool {
+        self.result.verdict.class == Class::Pass
+    }
+
+    /// Whether only some cases ran. They may fail merely because the others are missing.
+    fn is_partial(&self) -> bool {
+        self.plan.setup.test.as_ref().is_some_and(|test| !test.rerun.cases.is_empty())
+    }
+
     /// Whether there is anything to compare. False if the run ended in a harness error without a list of test cases.
     fn has_results(&self) -> bool {
         self.result.verdict.class != Class::Harness || self.result.cases.is_some()
     }
 
     /// Returns the cases that the test runner reported, or none if Reenact saw only an exit status.
-    fn cases(&self) -> &[TestCase] {
+    pub fn cases(&self) -> &[TestCase] {
         self.result.cases.as_deref().unwrap_or_default()
     }
 
@@ -262,8 +300,8 @@ impl UndelayedRun {
     }
 
     /// Returns a type-erased copy of the plan and its result, which a [`Finding`] carries as its reproduction.
-    fn to_reproduction(&self) -> Box<(AnyPlan, RunResult)> {
-        Box::new((AnyPlan::from_typed(&self.plan), self.result.clone()))
+    fn to_reproduction(&self) -> Arc<(AnyPlan, RunResult)> {
+        Arc::new((AnyPlan::from_typed(&self.plan), self.result.clone()))
     }
 }
 
@@ -366,6 +404,7 @@ impl Comparison {
                 && native.sandbox.run_line(&test.command_line).is_ok_and(|(status, _)| status == Some(0))
         });
 
+        let reproduction = first.to_reproduction();
         for (case, mut finding) in suspects {
             let fails_simulated = first.has_failure(&case);
             let failures = runs.iter().flat_map(|run| &run.result.failures);
@@ -393,7 +432,7 @@ impl Comparison {
                 finding.why = isolation_reason.or_else(|| causes::blame_simulation(&notes, &finding.output, test));
             }
 
-            finding.run = fails_simulated.then(|| first.to_reproduction());
+            finding.run = fails_simulated.then(|| Arc::clone(&reproduction));
             self.differences.extend(fingerprints);
             self.add_finding(finding, &first.plan.setup.known);
         }
@@ -430,12 +469,13 @@ impl Comparison {
     /// Reports a race for each case that failed in only some of the simulated `runs` without delays, because the seeds
     /// might never hit that failure again. `consistent_cases` are the ones that went wrong in all runs.
     fn add_races(&mut self, runs: &[UndelayedRun], consistent_cases: &[CaseKey], native: &NativeRun) {
-        for run in runs {
+        for run in runs.iter().filter(|run| !run.is_partial()) {
+            let reproduction = run.to_reproduction();
             for (case, mut finding) in run.suspects(native) {
                 let is_new = self.baseline.findings.iter().all(|earlier| earlier.fingerprint != finding.fingerprint);
                 if is_new && run.has_failure(&case) && !consistent_cases.contains(&case) {
                     finding.cause = Cause::Race;
-                    finding.run = Some(run.to_reproduction());
+                    finding.run = Some(Arc::clone(&reproduction));
                     self.add_finding(finding, &run.plan.setup.known);
                 }
             }
@@ -489,6 +529,16 @@ impl Comparison {
         }
     }
 
+    /// Determines why the test failed with every seed, if there is a single reason.
+    pub fn diagnose_constant_failure(&self) -> Option<Always> {
+        // An undelayed run counts as a pass if the seeds ignore all of its failures.
+        let is_ignored = |fingerprint: &String| self.differences.contains(fingerprint);
+        if self.undelayed_failures.iter().any(|fingerprints| fingerprints.iter().all(is_ignored)) {
+            return Some(Always::CanPass);
+        }
+        self.native_error.clone().map(Always::Unknown)
+    }
+
     /// Returns `system` with a `[baseline]` table that lists the failures caused by Reenact itself, so that the seeds
     /// ignore them. If there are none, the file is unchanged.
     pub fn system_ignoring_differences(&self, system: &SystemFile) -> Result<SystemFile, Refused> {
@@ -526,24 +576,5 @@ fn case_count_note(simulated: &UndelayedRun, native: &NativeRun) -> Option<Strin
             Some("Reenact saw only the exit status; `--results` names the JUnit or TAP output of the test".to_owned())
         }
         _ => None,
-    }
-}
-
-impl Experiments for Comparison {
-    fn baseline(&self) -> &Baseline {
-        &self.baseline
-    }
-
-    fn diagnose_constant_failure(&self, _: &AnyPlan, _: &RunResult) -> Option<Always> {
-        // An undelayed run counts as a pass if the seeds ignore all of its failures.
-        let is_ignored = |fingerprint: &String| self.differences.contains(fingerprint);
-        if self.undelayed_failures.iter().any(|fingerprints| fingerprints.iter().all(is_ignored)) {
-            return Some(Always::CanPass);
-        }
-        self.native_error.clone().map(Always::Unknown)
-    }
-
-    fn diagnose(&self, plan: &AnyPlan, result: &RunResult, fingerprint: &str) -> Diagnosis {
-        delays::diagnose(&plan.typed(), result, fingerprint, self.run_timeout)
     }
 }

@@ -4,7 +4,7 @@
 //! have seen a system call fail that way. The other explanations are guesses. A wrong guess cannot hide a failure,
 //! because none of these explanations leads to exit status 0.
 
-use std::fs;
+use std::{fs, sync::LazyLock};
 
 use libc::{EBUSY, ECONNREFUSED, ENETUNREACH, EROFS, EXDEV};
 
@@ -83,6 +83,9 @@ const UNSUPPORTED_FEATURES: [Symptom; 3] = [
 /// The port of a name server. A test that found it unreachable tried to look up a remote host.
 const DNS_PORT: u16 = 53;
 
+/// The ports of the host's servers. Reading them is slow, and thousands of cases may fail.
+static HOST_PORTS: LazyLock<Vec<u16>> = LazyLock::new(host_listening_ports);
+
 /// The exit status of a shell that cannot find a program.
 const COMMAND_NOT_FOUND: i32 = 127;
 
@@ -101,7 +104,9 @@ pub fn blame_isolation(notes: &TestNotes, output: &[String], exit_status: Option
     if unreachable_ports.contains(&DNS_PORT) {
         candidates.push(Symptom { phrases: DNS_PHRASES, explanation: NO_NETWORK });
     }
-    if host_listening_ports().iter().any(|port| *port != DNS_PORT && unreachable_ports.contains(port)) {
+    if !unreachable_ports.is_empty()
+        && HOST_PORTS.iter().any(|port| *port != DNS_PORT && unreachable_ports.contains(port))
+    {
         candidates.push(Symptom { phrases: CONNECTION_PHRASES, explanation: NO_HOST_SERVERS });
     }
 

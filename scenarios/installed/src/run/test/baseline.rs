@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use harness::plan::Nanos;
+use harness::{cli::interrupt, plan::Nanos};
 use machine::native::Confined;
 
 use super::compile;
@@ -94,7 +94,7 @@ impl NativeTest {
     /// shell commands that started exited with status 0.
     pub fn run_and_report(&self) -> io::Result<(TestReport, bool)> {
         let directory = tempfile::tempdir()?;
-        runners::prepare_results_directory(directory.path())?;
+        runners::prepare_results_directory(directory.path(), &self.commands)?;
         let lines: Vec<String> =
             self.commands.parts.iter().map(|part| format!("export PYTHONUNBUFFERED=1; {}", part.line)).collect();
         let mut results = ResultCollector::new(&self.test, &self.commands);
@@ -137,7 +137,7 @@ impl NativeTest {
         command.envs(self.added_variables.iter().cloned()).env(RESULTS_VARIABLE, Confined::MEMORY);
         let mut sandbox = self.sandbox.clone();
         sandbox.writable.push(directory);
-        let mut files = sandbox.run(&command).map_err(io::Error::other)?.files;
+        let mut files = sandbox.run_until(&command, interrupt::happened).map_err(io::Error::other)?.files;
         // Without this check, a test that never started would look like one without failures.
         if !lines.is_empty() && !files.contains_key(&part_file(0, "out")) {
             return Err(io::Error::other("the test did not start; check that `sh`, `cp` and `xargs` are installed"));

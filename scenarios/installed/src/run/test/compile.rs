@@ -30,7 +30,10 @@ use std::{
     time::Duration,
 };
 
-use harness::cli::{called::word, is_worker};
+use harness::{
+    Plan,
+    cli::{called::word, is_worker},
+};
 use machine::native::{Confined, Finished};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -40,9 +43,9 @@ use crate::{
         core::{IoError, WithPath as _},
         workloads::test::compile_error::{BuildError, CompileError},
     },
-    runners::{BuildTool, Runner, TestCommands, TestPart},
+    runners::{BuildTool, Runner, Selector, TestCommands, TestPart},
     spec::{
-        SystemFile, project_files,
+        Installed, SystemFile, kernel, knobs, project_files,
         test::{self, EnvironmentMode, PROJECT, Test},
     },
 };
@@ -75,6 +78,16 @@ pub fn commands(system: &SystemFile, test: &Test) -> Result<TestCommands, Compil
     };
     let commands = Build::new(system, test, tool, subcommand_index).and_then(|build| build.load_or_compile());
     commands.map_err(|source| CompileError { command: test.command_line.clone(), source })
+}
+
+/// Returns the commands that run the cases of `test` that a plan selects, in the plan's order.
+pub fn commands_for_plan(plan: &Plan<Installed>, test: &Test) -> Result<TestCommands, CompileError> {
+    let test = Test { has_recursive_results: kernel::has_recursive_results(&plan.knobs), ..test.clone() };
+    let mut commands = commands(&plan.setup, &test)?;
+    if let Some(selector) = Selector::for_test(&test) {
+        selector.apply(&mut commands, &test.rerun.cases, plan.knobs.get(knobs::SHUFFLE_SEED));
+    }
+    Ok(commands)
 }
 
 /// Whether a Go or Rust test may be compiled on the host, instead of by the tool inside the simulation.
@@ -171,12 +184,13 @@ impl<'a> Build<'a> {
             None => TestCommands {
                 parts: go::test_parts(self, calls, &finished.output),
                 parallel_max: go::parallel_max(self),
-                doctests: None,
+                ..TestCommands::default()
             },
             Some(metadata) => TestCommands {
                 parts: cargo::test_parts(self, calls),
                 parallel_max: 1,
                 doctests: metadata.doctest_line(self),
+                ..TestCommands::default()
             },
         };
         commands.parts.sort_by(|left, right| (&left.name, &left.line).cmp(&(&right.name, &right.line)));
@@ -217,7 +231,7 @@ impl<'a> Build<'a> {
     /// `has_cases` says whether the program reports its test cases individually. Otherwise, the whole program counts as
     /// one case.
     fn test_part(&self, name: String, call: &RecordedCall, has_cases: bool) -> TestPart {
-        TestPart { name, line: self.shell_line(call), has_cases }
+        TestPart { name, line: self.shell_line(call), has_cases, source: None }
     }
 
     /// Runs the build `command` in a sandbox without a network. If it fails, downloads the dependencies and tries once
@@ -249,6 +263,12 @@ impl<'a> Build<'a> {
         let attempt = || -> Result<Finished, BuildError> {
             fs::remove_dir_all(calls_directory).with_path(calls_directory)?;
             fs::create_dir(calls_directory).with_path(calls_directory)?;
+            if let Some(metadata) = &cargo_metadata
+                && let Some(examples) = metadata.examples_command(self)
+            {
+                // If the tests do not compile either, their own build says so.
+                metadata.invalidate_build_scripts(&sandbox.run(&examples)?.discarded);
+            }
             let finished = sandbox.run(command)?;
             if let Some(metadata) = &cargo_metadata {
                 metadata.invalidate_build_scripts(&finished.discarded);

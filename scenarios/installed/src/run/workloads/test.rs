@@ -35,7 +35,7 @@ use crate::{
             workload::{Notification, OutputLine, Stage, Status, Workload, WorkloadStates},
         },
     },
-    runners::TestCommands,
+    runners::{Selector, TestCommands},
     spec::{
         Installed, ParsedSystem, SystemFile,
         declared::Declared,
@@ -194,6 +194,9 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
         Some(CompiledTest(Err(error))) => return fail("test-compiles", error.to_string()),
         None => TestCommands::single(config.command_line.clone()),
     };
+    if config.shuffles && Selector::for_test(config).is_none() {
+        return fail("test-results", Selector::CANNOT_SHUFFLE.to_owned());
+    }
     let progress = format!("seed {} is in the test", world.plan().seed);
     world.cluster().set_phase(&progress);
     let (test_run, context) = world.state_with_context::<TestRun>();

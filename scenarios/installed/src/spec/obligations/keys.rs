@@ -78,7 +78,7 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("workload", &["node", "timeout"], PLAIN_SETTING),
     ("workload", &["not-atomic"], RELAXES_CHECKER),
     ("test", &["command"], Coverage::Declared(ObligationKind::OwnTest, "[test]\ncommand = 'x'")),
-    ("test", &["directory", "env", "timeout", "surroundings"], PLAIN_SETTING),
+    ("test", &["directory", "env", "timeout", "surroundings", "shuffle"], PLAIN_SETTING),
     ("test", &["results"], Coverage::Exempt("a run without the results of a case proves nothing, and fails as such")),
     ("test", &["delay"], SHAPES_PLANS),
     ("test", &["vary-time"], PLAIN_SETTING),

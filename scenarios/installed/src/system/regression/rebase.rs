@@ -42,7 +42,10 @@ const PLAN_GENERATION_TABLES: [&str; 4] = ["node", "admin", "workload", "role"];
 /// two files. Where the new file allows it, the plan keeps its workload, and the values that it picked from the file's
 /// lists of choices.
 pub fn rebase_plan(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed>, Vec<String>) {
-    let (setup, mut differences) = choices::carry_over(file, &plan.setup);
+    // The plan of a single test case stays one.
+    let rerun = plan.setup.test.as_ref().map(|test| &test.rerun).filter(|rerun| **rerun != Default::default());
+    let narrowed = rerun.and_then(|rerun| file.with_rerun(rerun));
+    let (setup, mut differences) = choices::carry_over(narrowed.as_ref().unwrap_or(file), &plan.setup);
     let mut old = user_settings(&plan.setup);
     let mut new = user_settings(&setup);
     // The same duration can be written in several ways, or left out.

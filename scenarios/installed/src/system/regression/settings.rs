@@ -78,6 +78,8 @@ impl ChangeContext<'_> {
             }
             // Reenact adds these tables itself.
             ["shell" | "baseline", ..] => true,
+            // The plan keeps its order of cases in a knob, and its case must still run and pass.
+            ["rerun", ..] | ["test", "shuffle"] => true,
             // Like `known` itself, this cannot hide the failure unnoticed.
             ["test", test::OLD_KNOWN_RULES] => true,
             // More start times cannot hide anything.

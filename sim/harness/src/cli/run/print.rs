@@ -82,17 +82,23 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
         totals_text += NOTHING_CHECKED_ADVICE;
     }
 
-    // The totals of a user's test suite list its failing cases, which the reports then explain.
-    if !tests_system {
-        output::print(&totals_text);
-    }
     let groups = experiments::group(results.failures.values().filter(|failure| !failure.is_known()).collect());
     for (position, group) in groups.iter().enumerate() {
-        print_failure(jobs, group, position < FAILURES_IN_FULL);
+        // The list of a test's failing cases names the plans of the others.
+        if tests_system
+            || position < FAILURES_IN_FULL
+            || group[0].done.result.verdict.check != TEST_CHECKER
+            || group[0].files.is_err()
+        {
+            print_failure(jobs, group, position < FAILURES_IN_FULL);
+        }
     }
     if tests_system {
         let lines: String = groups.iter().map(|group| closing_line(group[0], group.len())).collect();
         output::print(&format!("\n{}{lines}", terminal::fit(&totals_text)));
+    } else {
+        let separator = if groups.is_empty() { "" } else { "\n" };
+        output::print(&format!("{separator}{totals_text}"));
     }
 
     if interrupt::happened() {

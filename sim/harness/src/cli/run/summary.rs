@@ -13,7 +13,7 @@ use crate::{
         campaign::{
             exit_status::{self, Assessment},
             interrupt, known,
-            pool::FinishedJob,
+            pool::{FinishedJob, Pool},
             save,
             tally::Tally,
         },
@@ -61,6 +61,8 @@ pub(super) struct Results {
     pub ci_cases: BTreeMap<u64, Case>,
     /// The worst outcome of each case of a user's test suite.
     pub test_cases: WorstOutcomes,
+    /// The number of system calls in all runs, which limits the reruns of a test's failing cases.
+    pub system_calls: u64,
     /// Whether the setup failed in the first run, so that the other seeds were not tried.
     pub setup_failed: bool,
 }
@@ -79,12 +81,12 @@ impl Summary {
     /// Derives the summary and the exit status from the results. `setup` is any of the plans, and `out` is the
     /// directory for failures. For a user's test suite that runs by itself, this may do further runs to diagnose its
     /// failures.
-    pub(super) fn new(setup: &AnyPlan, results: Results, kind: RunKind<'_>, out: &Path) -> Self {
+    pub(super) fn new(setup: &AnyPlan, results: Results, kind: RunKind<'_>, pool: &Pool, out: &Path) -> Self {
         let system = setup.system;
         let totals = &results.tally.totals;
         let assessment = exit_status::Assessor::new(system, totals).assess();
         let (test, failing_cases) = match kind {
-            RunKind::StandaloneTest(experiments) => conclude_test(&results, experiments, out),
+            RunKind::StandaloneTest(experiments) => conclude_test(&results, experiments, pool, out),
             RunKind::System => (None, FailingCases::default()),
         };
 
@@ -124,14 +126,13 @@ impl FailedRun {
 fn conclude_test(
     results: &Results,
     experiments: &dyn Experiments,
+    pool: &Pool,
     out: &Path,
 ) -> (Option<TestConclusion>, FailingCases) {
     let is_new = |failure: &&FailedRun| failure.done.result.verdict.class.is_violation() && !failure.is_known();
     let failed: Vec<&FailedRun> = results.failures.values().filter(is_new).collect();
     let passed = results.tally.totals.count(Class::Pass);
-    let failing_cases = progress::during("searching for the smallest delays", || {
-        FailingCases::new(&failed, passed + failed.len() as u64, experiments, out)
-    });
+    let failing_cases = FailingCases::new(&failed, results, experiments, pool, out);
 
     let is_interrupted = interrupt::happened();
     let reason_to_skip_seeds = experiments.baseline().reason_to_skip_seeds.clone();

@@ -5,29 +5,68 @@
 //! without delays against one run outside the simulation. After the seeds, it reruns each failure with one source
 //! of variation changed at a time, to find its cause.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use serde::Serialize;
 
 use super::Always;
-use crate::{any::AnyPlan, failure::ReportedFailure, plan::Nanos, result::RunResult};
+use crate::{
+    any::AnyPlan,
+    cli::output::{self, text::inline},
+    failure::ReportedFailure,
+    plan::Nanos,
+    result::RunResult,
+};
 
 /// A test failure that needs a thread to stall for at most this long is reported as a race. One that needs a longer
 /// stall is reported as a timing assumption.
 pub const RACE_DELAY_MAX: Nanos = Nanos::millis(1);
 
+/// The maximum number of failures that the baseline or one seed announces before the summary.
+pub(crate) const EARLY_LINES_MAX: usize = 20;
+
 /// The extra runs that diagnose the failures of a user's test suite, for `reenact test`.
 pub trait Experiments: Sync {
-    /// Returns the result of comparing the simulation with a run outside it, which was done before the seeds.
+    /// Returns the result of comparing the simulation with a run outside it, and waits for it if necessary.
     fn baseline(&self) -> &Baseline;
 
     /// Determines why the test failed with every seed, if there is a single reason. The arguments describe the first
     /// failing run.
     fn diagnose_constant_failure(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always>;
 
-    /// Finds out what the failure with this fingerprint depends on, by rerunning variants of `plan`. `result` is the
-    /// result of that plan, and contains the failure.
-    fn diagnose(&self, plan: &AnyPlan, result: &RunResult, fingerprint: &str) -> Diagnosis;
+    /// Whether running the seeds would check nothing. Unlike [`Self::baseline`], this waits only if it has to.
+    fn skips_seeds(&self) -> bool {
+        false
+    }
+
+    /// Reruns a failing case, alone if possible, and finds out what its failure depends on.
+    fn study(&self, failure: &CaseFailure<'_>) -> CaseStudy;
+}
+
+/// One distinct failure of a test suite, for [`Experiments::study`].
+pub struct CaseFailure<'a> {
+    /// The failure's fingerprint.
+    pub fingerprint: &'a str,
+    /// The name of the case, unless the test failed as a whole.
+    pub case: Option<&'a str>,
+    /// The runs that had the failure, beginning with those in which it is the verdict. There is at least one.
+    pub runs: Vec<(&'a AnyPlan, &'a RunResult)>,
+    /// Whether every run had the failure, so that it needs no diagnosis.
+    pub is_constant: bool,
+    /// Whether the suite has more than one case.
+    pub has_other_cases: bool,
+    /// The number of system calls after which optional reruns stop. Unlike time, it is the same on every host.
+    pub calls_max: u64,
+}
+
+/// The result of [`Experiments::study`].
+pub struct CaseStudy {
+    /// What the failure depends on.
+    pub diagnosis: Diagnosis,
+    /// A run whose verdict is the failure, if it is a better reproduction than the seed's own.
+    pub run: Option<(AnyPlan, RunResult)>,
+    /// An estimate of the system calls that the reruns made.
+    pub spent_calls: u64,
 }
 
 /// What the reruns of a failing test case showed.
@@ -54,6 +93,8 @@ pub struct Baseline {
     pub always_failing: BTreeSet<String>,
     /// The fingerprints of the failures that the comparison found, but that the user listed as known.
     pub known: Vec<String>,
+    /// The number of cases in the run outside the simulation.
+    pub case_count: usize,
     /// Remarks for the summary, such as how many test cases ran and were skipped.
     pub notes: Vec<String>,
     /// Set if running the seeds would check nothing, for example because no test case passes in the simulation.
@@ -77,7 +118,7 @@ pub struct Finding {
     /// The lines of the test's output that belong to the failure.
     pub output: Vec<String>,
     /// A simulated run that shows the failure, so that its plan can be saved.
-    pub run: Option<Box<(AnyPlan, RunResult)>>,
+    pub run: Option<Arc<(AnyPlan, RunResult)>>,
 }
 
 /// The diagnosis of a test failure. The summary lists failures in the order of these variants.
@@ -113,6 +154,18 @@ pub enum Cause {
 }
 
 impl Baseline {
+    /// Prints a line for each finding to standard error, because the summary may be minutes away.
+    pub fn announce(&self) {
+        for finding in self.findings.iter().take(EARLY_LINES_MAX) {
+            let place = match finding.cause {
+                Cause::OnlyBaseline => "without the simulation",
+                Cause::OnlySimulated | Cause::Isolation => "only under Reenact",
+                _ => "in some runs without delays",
+            };
+            output::print_error(&format!("{place}: {}", inline(&finding.what)));
+        }
+    }
+
     /// Whether a test case failed in some of the simulated runs that precede the seeds, and passed in others.
     pub(crate) fn has_race(&self) -> bool {
         self.findings.iter().any(|finding| finding.cause == Cause::Race)

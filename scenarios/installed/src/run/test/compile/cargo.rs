@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::{Build, RECORDER_NAME, RecordedCall, ensure_directory, runner, tool_error, with_network};
 use crate::{
     run::{core::WithPath as _, workloads::test::compile_error::BuildError},
-    runners::{TestPart, rust_program_name},
+    runners::{BuildTool, TestPart, rust_program_name},
     spec::test::shell_join,
 };
 
@@ -54,6 +54,7 @@ struct Package {
 struct Target {
     /// Whether `cargo test` runs the target's doctests.
     doctest: bool,
+    kind: Vec<String>,
 }
 
 impl Metadata {
@@ -95,6 +96,20 @@ impl Metadata {
         }
         let (cargo_test, arguments) = build.test.command_words.split_at(build.subcommand_index + 1);
         Some(format!("CARGO_NET_OFFLINE=true {} --doc {}", shell_join(cargo_test), shell_join(arguments)))
+    }
+
+    /// Returns the command that builds the examples, if the user's command would build any. Tests may start them, but
+    /// the option that leaves out the doctests also leaves out the examples.
+    pub fn examples_command(&self, build: &Build<'_>) -> Option<Command> {
+        let mut targets = self.packages.iter().flat_map(|package| &package.targets);
+        if build.tool != BuildTool::Cargo || selects_targets(build) || !targets.any(|target| target.kind == ["example"])
+        {
+            return None;
+        }
+        let mut command = build.tool_command();
+        command.args(["test", "--no-run"]).env("CARGO_NET_OFFLINE", "true");
+        command.args(&build.test.command_words[build.subcommand_index + 1..]);
+        Some(command)
     }
 
     /// Makes cargo rerun the workspace's build scripts next time, if the build wrote any project file other than
@@ -177,14 +192,21 @@ pub fn test_parts(build: &Build<'_>, calls: Vec<RecordedCall>) -> Vec<TestPart> 
         let program = file_name(Path::new(&call.words[0]));
         let name = rust_program_name(package.unwrap_or_default(), without_hash(program).unwrap_or(program));
 
+        let source = root_source(Path::new(&call.words[0])).filter(|source| !source.ends_with("lib.rs"));
         let uses_libtest = call.record.join("libtest").exists();
         if uses_libtest {
             request_json_events(&mut call);
         }
         call.words.splice(..0, wrapper.clone());
-        parts.push(build.test_part(name, &call, uses_libtest));
+        parts.push(TestPart { source, ..build.test_part(name, &call, uses_libtest) });
     }
     parts
+}
+
+/// Returns the root source file of a program, which comes first in the dependency file that rustc writes next to it.
+fn root_source(program: &Path) -> Option<String> {
+    let dependencies = fs::read_to_string(program.with_extension("d")).ok()?;
+    dependencies.split_once(": ")?.1.split_whitespace().next().map(str::to_owned)
 }
 
 /// Changes the call of a libtest program so that it prints its events as JSON. libtest rejects repeated options, so

@@ -119,7 +119,7 @@ impl TestRun {
             && config.environment_mode != test::EnvironmentMode::Released
         {
             self.results = ResultState::Collecting(ResultCollector::new(config, commands));
-            runners::prepare_results_directory(&results_directory(core, host))
+            runners::prepare_results_directory(&results_directory(core, host), commands)
                 .or_else(|error| fail("files", format!("cannot prepare the results: {error}")))?;
         }
         Ok(())
@@ -249,7 +249,10 @@ impl TestRun {
         };
         failures.retain(|failure| !is_caused_by_simulation(failure));
         // New failures come first, so that a known one cannot hide them.
-        failures.sort_by_key(|failure| may_accept(known, &failure.fingerprint()));
+        failures.sort_by_cached_key(|failure| {
+            let fingerprint = failure.fingerprint();
+            (may_accept(known, &fingerprint), self.secrets.hide(&fingerprint) != config.rerun.failure)
+        });
         self.remove_known_failures(&mut failures, known);
         self.remove_timing_assumptions(&mut failures, config);
 

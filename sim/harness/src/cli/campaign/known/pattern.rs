@@ -8,6 +8,12 @@ use events::wildcard;
 
 use crate::{cases, cli::output::text::inline};
 
+/// A pattern that ends with one of these characters is a deliberate prefix of a test case's name.
+const PREFIX_ENDS: [char; 7] = ['_', '-', '/', ':', '.', '[', ' '];
+
+/// Precedes the title of a case in Node.js and TAP. A title is free text, in which no other separator counts.
+const TITLE_SEPARATOR: &str = " > ";
+
 /// Starts the parameter list in the name of a parameterized test case, as in `test_save[1]`.
 const PARAMETERS_START: &str = "[";
 
@@ -77,6 +83,9 @@ impl Pattern {
         let matches_substring = |form: &String| wildcard::find(pattern, form).is_some();
         let matches = |form: &String| match self {
             Self::TestCase(_) => matches_whole_name(pattern, form),
+            _ if names_test_case(form) && is_qualified_name(pattern) => {
+                matches_whole_name(&format!("*{pattern}"), form)
+            }
             _ => matches_substring(form),
         };
 
@@ -120,7 +129,12 @@ fn rule_prefix(rule: &str) -> String {
 /// separator such as `_`, which marks a deliberate prefix, and for a failure outside of any test case.
 pub fn names_test_case(text: &str) -> bool {
     let site = text.strip_prefix(cases::TEST_CHECKER).and_then(|rest| rest.splitn(3, '/').nth(2)).unwrap_or_default();
-    !site.is_empty() && !site.ends_with(['_', '-', '/', ':', '.', '[', ' ']) && !is_whole_test_failure(site)
+    !site.is_empty() && !site.ends_with(PREFIX_ENDS) && !is_whole_test_failure(site)
+}
+
+/// Whether a pattern names a test case together with its file, module or class, as `test_cart.py::test_save` does.
+fn is_qualified_name(pattern: &str) -> bool {
+    ["::", ".", TITLE_SEPARATOR].iter().any(|separator| pattern.contains(separator)) && !pattern.ends_with(PREFIX_ENDS)
 }
 
 /// Whether the last part of a fingerprint `test-passes/RULE/SITE` describes an exit, signal or timeout of the whole
@@ -134,6 +148,9 @@ fn is_whole_test_failure(site: &str) -> bool {
 fn matches_whole_name(pattern: &str, fingerprint: &str) -> bool {
     let is_separator_at = |offset: &usize| {
         let rest = &fingerprint[*offset..];
+        if fingerprint[..*offset].contains(TITLE_SEPARATOR) {
+            return rest.starts_with(TITLE_SEPARATOR);
+        }
         cases::SEPARATORS.iter().chain([&PARAMETERS_START]).any(|separator| rest.starts_with(separator))
     };
     let separator_offsets = fingerprint.char_indices().map(|(offset, _)| offset).filter(is_separator_at);

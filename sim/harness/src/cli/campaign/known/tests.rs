@@ -77,6 +77,9 @@ fn test_case_entry_matches_only_whole_names() {
     {
         assert!(!accepts(entry, name), "{entry} for {name}");
     }
+    assert!(accepts("a.js > GET /a", "a.js > GET /a > empty") && !accepts("a.js > GET /a", "a.js > GET /a/:id"));
+    let names = ["t/a.py::save[1]", "t/a.py::save_all"];
+    assert_eq!(names.map(|name| accepts_case(KnownEntry::parse("a.py::save"), name)), [true, false]);
     assert!(accepts("exit: cannot", "exit: cannot open") && accepts_case(KnownEntry::parse("save"), "save_and_close"));
 }
 
