@@ -180,7 +180,7 @@ fn each_failing_case_is_the_verdict_of_a_plan() {
     let found = expect(test(&folder, "--results - --seed 1", "sh check.sh"), 1, &[]);
     for (index, name) in ["one", "two"].into_iter().enumerate() {
         let plan = found.json["test_cases"][index]["plan"].as_str().unwrap();
-        expect(folder.line(&format!("replay {plan}")), 1, &[Subject(name)]);
+        expect(folder.line(&format!("replay {plan} --present")), 1, &[Subject(name)]);
     }
     expect(folder.run(&["test", "--shuffle", "--", "sh check.sh"]), 2, &[Prints("`shuffle` needs")]);
 }

@@ -114,6 +114,8 @@ struct NativeRun {
     has_succeeded: bool,
     /// The outcome of each case in `report`, by name.
     outcomes: BTreeMap<String, CaseOutcome>,
+    /// The masked fingerprints of the failures that `known` accepts by their real names.
+    known: BTreeSet<String>,
 }
 
 /// The reason why the native run of a test produced no result.
@@ -311,13 +313,17 @@ impl NativeRun {
         let timeout = native_timeout(first, test, first_wall_time);
         let sandbox = NativeTest::new(&first.plan.setup, test, timeout)?;
         let (mut report, has_succeeded) = sandbox.run_and_report()?;
-        report.hide_secrets(&Mask::for_system(&first.plan.setup));
+        let mask = Mask::for_system(&first.plan.setup);
+        let fingerprints = report.failures.iter().map(|failure| failure.fingerprint());
+        let known = fingerprints.filter(|unmasked| may_accept(&first.plan.setup.known, unmasked));
+        let known = known.map(|unmasked| mask.hide(&unmasked)).collect();
+        report.hide_secrets(&mask);
         if let Some(problem) = report.problem.take() {
             return Err(NativeRunError::Results(problem));
         }
 
         let outcomes = report.cases.iter().flatten().map(|case| (case.name.clone(), case.outcome)).collect();
-        Ok(Self { sandbox, report, has_succeeded, outcomes })
+        Ok(Self { sandbox, report, has_succeeded, outcomes, known })
     }
 
     /// Whether this case failed in the native run.
@@ -363,6 +369,11 @@ impl Comparison {
         for failure in &native.report.failures {
             let fails_in_first_run = first.has_failure(&failure.case);
             if fails_in_first_run && suspects.contains_key(&failure.case) {
+                continue;
+            }
+
+            if native.known.contains(&failure.fingerprint()) {
+                self.baseline.known.push(failure.fingerprint());
                 continue;
             }
 

@@ -166,10 +166,16 @@ impl Mask {
     fn hide_truncated(&self, segment: &str) -> String {
         let content = segment.trim_end_matches(['…', '\n']);
         let terminator = &segment[content.len()..];
-        let prefixes = self.texts.iter().flat_map(|secret| secret.char_indices().rev().map(|(end, _)| &secret[..end]));
+        // The scheme of a URL is an ordinary word, which may well end the name of a test case.
+        let prefixes = self.texts.iter().flat_map(|secret| {
+            let scheme = secret.split_once("://").map(|(scheme, _)| scheme);
+            let scheme = scheme.filter(|scheme| scheme.chars().all(|c| c.is_ascii_lowercase() || c == '+'));
+            secret.char_indices().skip(scheme.map_or(0, str::len) + 1).map(|(end, _)| &secret[..end])
+        });
         match prefixes
             .filter(|prefix| prefix.len() >= TRUNCATED_BYTES_MIN)
-            .find_map(|prefix| content.strip_suffix(prefix))
+            .filter_map(|prefix| content.strip_suffix(prefix))
+            .min_by_key(|before| before.len())
         {
             Some(before) => format!("{before}{PLACEHOLDER}{terminator}"),
             None => segment.to_owned(),

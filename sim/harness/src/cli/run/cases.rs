@@ -149,6 +149,8 @@ impl FailingCases {
             let mut entry = FailingCase { seeds, ..FailingCase::from_run(failure, runs[0], baseline.case_count) };
             if baseline.always_failing.contains(fingerprint) && runs.len() as u64 == seed_count {
                 entry.finding.cause = Cause::Always;
+            } else {
+                entry.finding.why = Some("it was not rerun".to_owned());
             }
             entries.push((entry, runs.iter().map(|run| (&run.plan, &run.done.result)).collect()));
         }
