@@ -191,7 +191,7 @@ pub fn compare(
 }
 
 /// Runs only the `suspects` again. Returns `None` if the whole suite must run instead: the runner cannot select them,
-/// or one of them has never gone wrong without the other cases.
+/// or the other cases may be why one of them is skipped or also fails natively.
 fn rerun_suspects(
     system: &SystemFile,
     runs: &[UndelayedRun],
@@ -199,14 +199,16 @@ fn rerun_suspects(
     native: &NativeRun,
     run_timeout: Duration,
 ) -> Option<UndelayedRun> {
-    Selector::for_test(system.test.as_ref()?).filter(|_| suspects.len() < runs[0].cases().len())?;
+    Selector::for_test(system.test.as_ref()?).filter(|_| suspects.len() < native.outcomes.len())?;
     let cases = suspects.keys().cloned().collect::<Option<_>>()?;
     let narrowed = system.with_rerun(&Rerun { cases, ..Rerun::default() })?;
     let run = UndelayedRun::run(&narrowed, runs.len() as u64, run_timeout);
 
     let repeated = run.suspects(native);
     let is_repeated = |case| repeated.contains_key(case) && run.has_failure(case) == runs[0].has_failure(case);
-    (runs.iter().any(UndelayedRun::is_partial) || suspects.keys().all(is_repeated)).then_some(run)
+    let is_flaky = |case| runs[0].has_failure(case) && !native.has_failure(case) && run.has_results();
+    let is_conclusive = suspects.keys().all(|case| is_repeated(case) || is_flaky(case));
+    (is_conclusive || runs.iter().any(UndelayedRun::is_partial)).then_some(run)
 }
 
 /// Whether another simulated run without delays is needed to confirm the `suspects`, the cases that went wrong in all
