@@ -394,11 +394,11 @@ fn quoted_lines<'a>(lines: impl Iterator<Item = &'a str>) -> String {
     lines.map(|line| format!("{BAR}{}\n", inline(line))).collect()
 }
 
-/// Picks the message from a case's output, for the layout of the list: the line that pytest marks with `E`, or else the
-/// last one. A leading source position is dropped, because it differs between cases.
+/// Picks the message from a case's output, for the layout of the list: pytest's first `E` line, Go's panic, or else the
+/// last line. A leading source position is dropped, because it differs between cases.
 fn message_line(output: &str) -> String {
     let is_message = |line: &&str| line.contains(char::is_alphabetic) && !line.starts_with("note: ");
-    let marked = output.lines().find_map(|line| line.strip_prefix("E  "));
+    let marked = output.lines().find_map(|line| line.strip_prefix("E  ").or_else(|| line.strip_prefix("panic: ")));
     let line = marked.or_else(|| output.lines().rfind(is_message)).unwrap_or_default().trim();
     let message = match line.split_once(": ") {
         Some((position, rest)) if position.contains(':') && !position.contains(' ') => rest,
