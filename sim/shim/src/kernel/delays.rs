@@ -91,7 +91,7 @@ pub struct Delays {
     pub cases: Cases,
 }
 
-/// What the shim's `cases` module knows about the cases of a standalone test.
+/// The state with which the shim's `cases` module follows the cases of a standalone test.
 #[doc(hidden)]
 #[repr(C)]
 #[non_exhaustive]

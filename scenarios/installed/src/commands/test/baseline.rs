@@ -417,6 +417,7 @@ impl Comparison {
                 && native.sandbox.run_line(&test.command_line).is_ok_and(|(status, _)| status == Some(0))
         });
 
+        let host_ports = if suspects.is_empty() { Vec::new() } else { causes::host_listening_ports() };
         let reproduction = first.to_reproduction();
         for (case, mut finding) in suspects {
             let fails_simulated = first.has_failure(&case);
@@ -425,7 +426,7 @@ impl Comparison {
                 failures.filter(|failure| belongs_to_case(failure, &case)).map(|failure| failure.fingerprint.clone());
             let exit_status =
                 if case.is_none() { first.result.failure_details().and_then(|about| about.exit_status) } else { None };
-            let isolation_reason = causes::blame_isolation(&notes, &finding.output, exit_status);
+            let isolation_reason = causes::blame_isolation(&notes, &host_ports, &finding.output, exit_status);
 
             if fails_simulated && native.has_failure(&case) {
                 if isolation_reason.is_some() {

@@ -4,7 +4,7 @@
 //! have seen a system call fail that way. The other explanations are guesses. A wrong guess cannot hide a failure,
 //! because none of these explanations leads to exit status 0.
 
-use std::{fs, sync::LazyLock};
+use std::fs;
 
 use libc::{EBUSY, ECONNREFUSED, ENETUNREACH, EROFS, EXDEV};
 
@@ -76,15 +76,12 @@ const UNSUPPORTED_FEATURES: [Symptom; 3] = [
     },
     Symptom {
         phrases: &["function not implemented", "operation not supported"],
-        explanation: "the machine refuses some calls, such as io_uring and `MSG_OOB`",
+        explanation: "the machine refuses some calls, such as io_uring",
     },
 ];
 
 /// The port of a name server. A test that found it unreachable tried to look up a remote host.
 const DNS_PORT: u16 = 53;
-
-/// The ports of the host's servers. Reading them is slow, and thousands of cases may fail.
-static HOST_PORTS: LazyLock<Vec<u16>> = LazyLock::new(host_listening_ports);
 
 /// The exit status of a shell that cannot find a program.
 const COMMAND_NOT_FOUND: i32 = 127;
@@ -93,7 +90,12 @@ const COMMAND_NOT_FOUND: i32 = 127;
 ///
 /// `notes` record the errors and unreachable ports that the machine saw. The failure's `output` must mention the same
 /// problem, unless it is empty. `exit_status` is set only if the test failed as a whole, and not in one case.
-pub fn blame_isolation(notes: &TestNotes, output: &[String], exit_status: Option<i32>) -> Option<String> {
+pub fn blame_isolation(
+    notes: &TestNotes,
+    host_ports: &[u16],
+    output: &[String],
+    exit_status: Option<i32>,
+) -> Option<String> {
     let (errors, unreachable_ports) = &notes.barriers;
     let mut candidates = Vec::new();
     for (errno, symptom) in ISOLATION_ERRORS {
@@ -104,9 +106,7 @@ pub fn blame_isolation(notes: &TestNotes, output: &[String], exit_status: Option
     if unreachable_ports.contains(&DNS_PORT) {
         candidates.push(Symptom { phrases: DNS_PHRASES, explanation: NO_NETWORK });
     }
-    if !unreachable_ports.is_empty()
-        && HOST_PORTS.iter().any(|port| *port != DNS_PORT && unreachable_ports.contains(port))
-    {
+    if host_ports.iter().any(|port| *port != DNS_PORT && unreachable_ports.contains(port)) {
         candidates.push(Symptom { phrases: CONNECTION_PHRASES, explanation: NO_HOST_SERVERS });
     }
 
@@ -166,7 +166,7 @@ fn mentions(output: &[String], phrases: &[&str]) -> bool {
 }
 
 /// Returns the TCP ports on which real servers on the host are listening, according to `/proc/net`.
-fn host_listening_ports() -> Vec<u16> {
+pub fn host_listening_ports() -> Vec<u16> {
     /// The value of the state column in `/proc/net/tcp` for a listening socket.
     const TCP_LISTEN: &str = "0A";
 

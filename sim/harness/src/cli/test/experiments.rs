@@ -61,7 +61,7 @@ pub struct CaseFailure<'a> {
 
 /// The result of [`Experiments::study`].
 pub struct CaseStudy {
-    /// What the failure depends on.
+    /// The cause of the failure.
     pub diagnosis: Diagnosis,
     /// A run whose verdict is the failure, if it is a better reproduction than the seed's own.
     pub run: Option<(AnyPlan, RunResult)>,
@@ -69,11 +69,11 @@ pub struct CaseStudy {
     pub spent_calls: u64,
 }
 
-/// What the reruns of a failing test case showed.
+/// The result of rerunning a failing test case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Diagnosis {
-    /// What the failure depends on.
+    /// The source of variation that the failure depends on.
     pub cause: Cause,
     /// The shortest thread stall that is known to cause the failure, if stalls matter. Zero if the order of threads
     /// alone causes it.

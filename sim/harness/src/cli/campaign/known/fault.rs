@@ -57,8 +57,9 @@ pub fn is_aimed(part: &str) -> bool {
     needs_control(part) && part.contains(EVENT_SEPARATOR)
 }
 
-/// Whether this part of a cause names only a kind of step, and perhaps its target. Most plans have such a step.
+/// Whether this part of a cause names only a kind of step, perhaps with its target, or a number of machines. Most
+/// plans have these.
 pub fn is_only_step_kind(part: &str) -> bool {
     let words: Vec<&str> = part.strip_prefix(PREFIX).unwrap_or(part).split(' ').collect();
-    matches!(words[..], [_] | [_, "of", _])
+    matches!(words[..], [_] | [_, "of", _] | [_, "count", "=", _])
 }

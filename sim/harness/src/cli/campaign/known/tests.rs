@@ -194,7 +194,7 @@ fn entry_matches_any_substring_of_a_violations_fingerprint() {
 #[test]
 fn advice_suggests_no_entry_for_a_whole_rule() {
     let is_refused = |part: &str| accept_advice("a/lost", &[part.to_owned()]) == TOO_BROAD_ADVICE;
-    assert!(is_refused("kill") && is_refused("caused by kill of db"));
+    assert!(is_refused("kill") && is_refused("caused by kill of db") && is_refused("db count = 3"));
     assert!(!is_refused("caused by kill at enters save") && !is_refused("SYNC = no"));
 }
 
