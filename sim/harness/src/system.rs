@@ -43,9 +43,7 @@ use crate::{
 pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
 
 #[doc(hidden)]
-#[doc(hidden)]
-pub use crate::cli::campaign::known::FaultLabel;
-pub use crate::cli::campaign::known::{KnownEntry, always_accepts, may_accept};
+pub use crate::cli::campaign::known::{FaultLabel, KnownEntry, always_accepts, may_accept};
 pub use named::Named;
 pub use planners::{FalliblePlanner, Planner, Unplanned};
 pub use setup::Setup;
