@@ -16,7 +16,7 @@ fn leaderless(fault: &str) -> String {
 /// Runs a campaign in which the plans take turns with one that passes.
 #[track_caller]
 fn fuzz(folder: &Path, plans: &[&str], options: &[&str], status: i32) -> String {
-    let mut args = vec!["fuzz", "--seeds", "1..6", "--no-shrink", "--new-build", "--plan", "quiet.toml"];
+    let mut args = vec!["fuzz", "-v", "--seeds", "1..6", "--no-shrink", "--new-build", "--plan", "quiet.toml"];
     plans.iter().for_each(|plan| args.extend(["--plan", plan]));
     stdout(&reenact(folder, &[&args, options].concat()), status)
 }

@@ -209,7 +209,7 @@ fn the_canary_fails() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     write(folder.path(), "quiet.toml", QUIET);
     let fuzz = reenact(folder.path(), &["fuzz", "--plan", "quiet.toml", "--seeds", "1..1", "--corpus", "c"]);
-    assert!(stdout(&fuzz, 0).contains("1: 1 pass"), "the campaign continues only if the canary fails");
+    assert!(stdout(&fuzz, 0).contains("1 run: 1 pass"), "the campaign continues only if the canary fails");
 }
 
 #[test]
