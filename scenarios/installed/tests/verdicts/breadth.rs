@@ -118,11 +118,17 @@ fn a_procedure_repeats_no_crash_point_while_another_has_untried_ones() {
              command = 'for name in {directories}; do mkdir -p $name; touch $name/new; mv $name/new $name/old; done' }}]\n"
         )
     };
-    let tables = procedure("short", "own") + &procedure("long", "a b c d e f g h i j k l m n o p q r s t u v w x y z");
+    let tables = procedure("short", "own")
+        + &procedure("long", "a b c d e f g h i j k l m n o p q r s t u v w x y z")
+        + "[admin.tool]\nlocal = true\n\
+           command = 'for name in A B C D E F G H I J K L M N O P Q R S T U V W X Y Z; do \
+           mkdir -p $name; touch $name/new; mv $name/new $name/old; done'\n";
     let folder =
         Folder::new(&format!("[node.db]\ncommand = 'exec /here/keeper serve log'\n{tables}[run]\nfaults = ['kill']"));
     let found =
         expect(folder.line("run system.toml short --seeds 2..20"), 0, &[Explored("crash point", "admin short")]);
+    // Its own scenario and `faults` each try the command's points.
+    assert!(!found.has(Explored("crash point", "admin tool")), "{found}");
     for situation in crash_points(&found) {
         assert!(situation["hit"].as_object().unwrap().values().all(|ways| ways["kill of one"] == 1), "{situation}");
     }

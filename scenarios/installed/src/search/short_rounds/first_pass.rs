@@ -23,6 +23,9 @@ use crate::{
 /// A procedure or a machine's return is expensive to set up, so one round waits for up to this many of its points.
 const POINTS_PER_EXPENSIVE_ROUND: usize = 4;
 
+/// A scenario of a default `run` has at most this many plans in the first pass.
+const DEFAULT_RUN_PLANS_MAX: usize = 20;
+
 /// The crash points that one plan of the first pass aims at.
 pub struct Share<'a> {
     pub variant: &'a Variant,
@@ -113,10 +116,16 @@ impl<'a> FirstPass<'a> {
             subjects.map(Some).chain([None]).map(|subject| (subject, self.own_shares(subject, count))).collect();
         let mut untried: Vec<Vec<Aim<'a>>> = (0..self.queues.len()).map(|index| self.aims(index).to_vec()).collect();
 
+        let doubled = self.doubled_points(scenarios.iter().filter_map(|(subject, _)| *subject));
+        let mut reserved = Vec::new();
+        for aims in &mut untried {
+            reserved.extend(aims.extract_if(.., |aim| doubled.contains(&key(aim))));
+        }
+
         for number in 0..count {
             let tried: BTreeSet<_> =
                 scenarios.iter().filter_map(|(_, own)| own.get(number)).flat_map(|own| &own.aims).map(key).collect();
-            for aims in &mut untried {
+            for aims in untried.iter_mut().chain([&mut reserved]) {
                 aims.retain(|aim| !tried.contains(&key(aim)));
             }
 
@@ -133,7 +142,26 @@ impl<'a> FirstPass<'a> {
                 }
             }
         }
-        Shares { by_plan: shares, others_are_behind: untried.iter().any(|aims| !aims.is_empty()) }
+        Shares { by_plan: shares, others_are_behind: untried.iter().chain([&reserved]).any(|aims| !aims.is_empty()) }
+    }
+
+    /// Returns the points that a default `run` tries both in their own scenario and in `faults`, if the system has
+    /// several procedures. A procedure's scenario cannot help a slower one, and must not give these a third fault.
+    fn doubled_points(&self, subjects: impl Iterator<Item = Situation>) -> BTreeSet<(Situation, &'a str, u64)> {
+        if self.queues.iter().filter(|queue| matches!(queue.group, SituationGroup::OneOff(_))).count() < 2 {
+            return BTreeSet::new();
+        }
+        let points = |subject| -> BTreeSet<_> {
+            let shares = self.own_shares(subject, DEFAULT_RUN_PLANS_MAX);
+            shares
+                .iter()
+                .filter(|share| share.group == SituationGroup::Main)
+                .flat_map(|share| &share.aims)
+                .map(key)
+                .collect()
+        };
+        let in_faults = points(None);
+        subjects.flat_map(|subject| points(Some(subject))).filter(|point| in_faults.contains(point)).collect()
     }
 
     /// Returns a queue's relative share of the plans in the scenario with this `subject`.
