@@ -166,3 +166,15 @@ fn a_command_that_reads_a_damaged_file_only_reveals_the_damage() {
     folder.write_plan(system, steps);
     expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("passes without step 2"), Prints("<- only reveals")]);
 }
+
+#[test]
+fn disk_errors_in_two_files_are_two_entries() {
+    let system = "[node.db]\nready = 'true'\ncommand = '''for f in a.inf b.inf; do sleep 3; echo 1 2>&- >$f; done\n\
+        sleep 3; [ -s a.inf -a -s b.inf ] || echo BROKEN; exec sleep 1d'''\n[run]\ntime = '12s'\nalarms = ['BROKEN']\n";
+    for fault in ["do = 'disk-full', for = '2800ms'", "do = 'disk-fault', kind = 'write-eio'"] {
+        let plans = ["0s", "3s"].map(|at| format!("{{ at = '{at}', node = 'db', {fault} }}"));
+        let junit = fuzz_plans(&Folder::new("").explaining(), system, &plans);
+        assert_eq!(junit.matches("<failure").count(), 2, "{junit}");
+        assert!(junit.contains("failed write of `a.inf`") && junit.contains("failed write of `b.inf`"), "{junit}");
+    }
+}

@@ -125,6 +125,11 @@ impl Cluster {
         machine.operation_bytes += costs.written_bytes - written_before + size_of::<Timed>() as u64;
         if operation.is_disk_error() {
             machine.disk_error_ns = Some(at_ns);
+            if let Operation::Fault { inode, effect } = operation
+                && self.wire.payloads.is_some()
+            {
+                machine.disk_errors.push((at_ns, effect, machine.file_names.inode_path(inode)));
+            }
         }
         self.store_disk_operation(host, at_ns, operation);
     }

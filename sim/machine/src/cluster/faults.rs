@@ -13,7 +13,7 @@ use crate::{
     ErrorContext as _, MachineError,
     disk::Disk,
     kernel::{
-        fault::{FAULTS, Fault},
+        fault::{Effect, FAULTS, Fault},
         version::Fix,
     },
     record::Operation,
@@ -58,6 +58,13 @@ impl Cluster {
     /// Returns the last time that an injected disk fault made a system call fail on a machine.
     pub fn disk_error_ns(&self, host: HostId) -> Option<u64> {
         self.hosts[host as usize].disk_error_ns
+    }
+
+    /// Returns the time, kind and file of each error that a disk fault caused on a machine. Only a run for a report
+    /// records them.
+    #[doc(hidden)]
+    pub fn disk_errors(&self, host: HostId) -> &[(u64, Effect, String)] {
+        &self.hosts[host as usize].disk_errors
     }
 
     /// Sets the mean simulated time that a sync takes, on all machines.

@@ -96,8 +96,9 @@ pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
         files.sort_by_cached_key(|file| !file.is_named_in(&message));
         clues.is_named_by_failure = files[0].is_named_in(&message);
         *is_first_file_named |= clues.is_named_by_failure;
-        clues.fails_write_of_item = matches!(files[0].effect, Effect::FailedCall(_))
-            && item.as_ref().is_some_and(|item| item.write.was_pending_at(fault.at_ns));
+        clues.fails_write_of_item = item.as_ref().is_some_and(|item| {
+            files.iter().flat_map(AffectedFile::error_times_ns).any(|at_ns| item.write.was_pending_at(*at_ns))
+        });
         clues.is_suspect_for_item = story.suspects.contains(&fault.position);
         clues.is_on_failed_node = failed_node == Some(*node);
     }

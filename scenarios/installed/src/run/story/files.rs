@@ -1,7 +1,9 @@
 //! Lists the files that a fault truncated, lost or interrupted.
 
+use std::collections::BTreeMap;
+
 use harness::{Body, plan::Nanos, result::cause::Place};
-use machine::{cluster::HostId, disk::FileLoss};
+use machine::{cluster::HostId, disk::FileLoss, kernel::fault::Effect as DiskEffect};
 
 use super::{Fault, TERMINATING_STEPS};
 use crate::{
@@ -10,7 +12,7 @@ use crate::{
         core::{Core, FileChange},
         parts::missing_files::mentions_file,
     },
-    spec::steps::StepKind,
+    spec::steps::{Action, DiskFault, StepKind},
 };
 
 /// A crash counts as an interruption of the work on a file if it comes at most this long after a change to it.
@@ -27,8 +29,8 @@ pub struct AffectedFile {
 pub enum Effect {
     /// A power loss undid changes to it.
     Lost(FileLoss),
-    /// This system call on it failed.
-    FailedCall(String),
+    /// A system call on it failed at these times.
+    FailedCall { call: String, times_ns: Vec<u64> },
     /// A `damage` step corrupted it at this offset.
     Corrupted(u64),
     /// The server was stopped just before this system call on it.
@@ -41,7 +43,7 @@ pub enum Effect {
 pub fn affected_by(core: &Core<'_>, fault: &Fault, node: usize) -> Vec<AffectedFile> {
     let kind = fault.action.step_kind();
     let is_crash = TERMINATING_STEPS.contains(&kind);
-    let mut files = Vec::new();
+    let mut files = with_disk_errors(core, fault, node);
     if kind == StepKind::PowerLoss {
         for (path, loss) in core.cluster.lost_files(node as HostId, fault.at_ns) {
             files.push(AffectedFile { path: path.clone(), effect: Effect::Lost(loss.clone()) });
@@ -52,7 +54,9 @@ pub fn affected_by(core: &Core<'_>, fault: &Fault, node: usize) -> Vec<AffectedF
     let from_event = simultaneous.rev().find_map(|entry| {
         let Body::Node(fact) = &entry.body else { return None };
         let (path, effect) = match (fact, kind) {
-            (Fact::CallFailed { call, of }, StepKind::FailedCall) => (of, Effect::FailedCall(call.to_string())),
+            (Fact::CallFailed { call, of }, StepKind::FailedCall) => {
+                (of, Effect::FailedCall { call: call.to_string(), times_ns: vec![fault.at_ns] })
+            }
             (Fact::Damaged { path, offset }, StepKind::Damage) => (path, Effect::Corrupted(*offset)),
             (Fact::Calls { call, of }, _) if is_crash => (of, Effect::StoppedBefore(call.to_string())),
             _ => return None,
@@ -73,14 +77,49 @@ pub fn affected_by(core: &Core<'_>, fault: &Fault, node: usize) -> Vec<AffectedF
     files
 }
 
+/// Returns the files for which a `disk-full` or `disk-fault` step made a call fail, in the order of their first errors.
+fn with_disk_errors(core: &Core<'_>, fault: &Fault, node: usize) -> Vec<AffectedFile> {
+    let (kind, count, until_ns) = match fault.action {
+        Action::DiskFull { .. } => (DiskFault::NoSpace, usize::MAX, fault.ends_ns),
+        Action::DiskFault { kind, count, .. } => (kind, count as usize, u64::MAX),
+        _ => return Vec::new(),
+    };
+    let (wanted, call) = match kind {
+        DiskFault::NoSpace => (DiskEffect::DiskIsFull, "write"),
+        DiskFault::WriteEio => (DiskEffect::WriteFails, "write"),
+        DiskFault::SyncEio => (DiskEffect::SyncFails, "fsync"),
+        DiskFault::Stall => return Vec::new(),
+    };
+
+    let errors = core.cluster.disk_errors(node as HostId).iter();
+    let own_errors = errors.filter(|(at_ns, effect, _)| *effect == wanted && (fault.at_ns..=until_ns).contains(at_ns));
+    let mut times_by_path = BTreeMap::<&String, Vec<u64>>::new();
+    for (at_ns, _, path) in own_errors.take(count) {
+        times_by_path.entry(path).or_default().push(*at_ns);
+    }
+    let mut files = Vec::new();
+    for (path, times_ns) in times_by_path {
+        files.push(AffectedFile { path: path.clone(), effect: Effect::FailedCall { call: call.to_owned(), times_ns } });
+    }
+    files.sort_by_key(|file| file.error_times_ns()[0]);
+    files
+}
+
 impl AffectedFile {
+    /// Returns the times at which the fault made a call on the file fail.
+    pub fn error_times_ns(&self) -> &[u64] {
+        if let Effect::FailedCall { times_ns, .. } = &self.effect { times_ns } else { &[] }
+    }
+
     /// Ranks the effect, the most harmful first. A lost rename or name takes away a whole file, whereas most programs
     /// expect to lose the unsynced end of one, or to find one that they had removed.
     fn rank(&self) -> u8 {
         match self.effect {
             Effect::Lost(FileLoss::Rename { .. }) => 0,
             Effect::Lost(FileLoss::Name) => 1,
-            Effect::Lost(FileLoss::Tail { .. } | FileLoss::Writes) | Effect::FailedCall(_) | Effect::Corrupted(_) => 2,
+            Effect::Lost(FileLoss::Tail { .. } | FileLoss::Writes)
+            | Effect::FailedCall { .. }
+            | Effect::Corrupted(_) => 2,
             Effect::Lost(FileLoss::Removal) => 3,
             Effect::StoppedBefore(_) | Effect::StoppedAfter(_) => 4,
         }
@@ -103,7 +142,7 @@ impl AffectedFile {
             Effect::Lost(FileLoss::Removal) => "lost removal".to_owned(),
             Effect::Lost(FileLoss::Rename { .. }) => "lost rename".to_owned(),
             Effect::Lost(FileLoss::Tail { .. } | FileLoss::Writes) => "lost writes".to_owned(),
-            Effect::FailedCall(call) => format!("failed {call}"),
+            Effect::FailedCall { call, .. } => format!("failed {call}"),
             Effect::Corrupted(_) => "corruption".to_owned(),
             Effect::StoppedBefore(_) | Effect::StoppedAfter(_) => "interrupted update".to_owned(),
         };
@@ -115,7 +154,7 @@ impl AffectedFile {
     /// Whether the fault certainly changed or withheld data. A mere interruption often does no harm.
     pub fn is_damaged(&self) -> bool {
         match self.effect {
-            Effect::Lost(_) | Effect::FailedCall(_) | Effect::Corrupted(_) => true,
+            Effect::Lost(_) | Effect::FailedCall { .. } | Effect::Corrupted(_) => true,
             Effect::StoppedAfter(change) => change == FileChange::Truncated,
             Effect::StoppedBefore(_) => false,
         }
@@ -145,7 +184,7 @@ impl AffectedFile {
             Effect::Lost(FileLoss::Writes) => {
                 format!("`{path}` loses unsynced writes, which leaves old bytes or zeros")
             }
-            Effect::FailedCall(call) => format!("`{call}` of `{path}` fails"),
+            Effect::FailedCall { call, .. } => format!("`{call}` of `{path}` fails"),
             Effect::Corrupted(offset) => format!("`{path}` is corrupted at byte {offset}"),
             Effect::StoppedBefore(call) => format!("it comes just before `{call}` of `{path}`"),
             Effect::StoppedAfter(change) => {

@@ -213,7 +213,7 @@ impl<'a> Experiments<'a, '_> {
     /// whichever file it happens to be writing.
     fn do_files_matter(&mut self, cut: &Cut, damage: &FileDamage) -> bool {
         let sparing = match cut.suspects[0].1.step_kind() {
-            StepKind::FailedCall | StepKind::Damage => return true,
+            StepKind::FailedCall | StepKind::Damage | StepKind::DiskFault | StepKind::DiskFull => return true,
             StepKind::PowerLoss if damage.has_lost_data => cut.with_disk_model(DiskModel::Kill),
             _ => cut.postponed(),
         };
