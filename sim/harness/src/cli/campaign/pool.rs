@@ -147,6 +147,8 @@ pub struct FinishedJob {
     pub(crate) blame: Option<Blame>,
     /// The plan cut down to the suspected steps, if that fails too. Commands fill this in.
     pub(crate) cut: Option<Box<CutPlan>>,
+    /// If this job ran only the failing round of a generated plan, the text of that whole plan with its outcome.
+    pub(crate) whole_plan: Option<String>,
     /// The client operations that are involved in the violation, as lines for the text report.
     pub(crate) involved_operations: Vec<String>,
     /// Whether the worker died of a SIGKILL that the pool did not send, for example from the OOM killer.
@@ -172,6 +174,7 @@ impl FinishedJob {
             is_second_run_skipped: false,
             blame: None,
             cut: None,
+            whole_plan: None,
             involved_operations,
             is_killed: false,
         }

@@ -33,6 +33,8 @@ pub struct FailureFiles {
     pub plan: PathBuf,
     /// The plan cut down to the suspected steps, if that fails too.
     pub cut: Option<PathBuf>,
+    /// The generated plan, if `plan` has only its failing round.
+    pub whole: Option<PathBuf>,
     /// The plan that the user should replay and shrink: the cut plan if its cause is confirmed, or else the original.
     pub shortest: PathBuf,
     /// The text report.
@@ -71,7 +73,8 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
     // With a prefix, patterns such as `faults-*.toml` match only the original.
     let cut = save_cut_plan(out_dir.join(format!("{CUT_PREFIX}{stem}.toml")), done, build)?;
     let shortest = cut.clone().filter(|_| result.guilty_step().is_some()).unwrap_or_else(|| file("toml"));
-    let files = FailureFiles { plan: file("toml"), cut, shortest, report: file("txt"), page, state, hangs_at };
+    let whole = replace_or_remove(out_dir.join(format!("{WHOLE_PREFIX}{stem}.toml")), done.whole_plan.as_deref())?;
+    let files = FailureFiles { plan: file("toml"), cut, whole, shortest, report: file("txt"), page, state, hangs_at };
 
     write_atomically(&files.plan, &plan.to_saved_text(result, build))?;
     write_atomically(&files.report, &any_failure::full_report_with_control(plan, done))?;
@@ -88,6 +91,9 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
 /// The beginning of the name of a cut plan that is saved beside its original.
 const CUT_PREFIX: &str = "cut-";
 
+/// The beginning of the name of a generated plan that is saved beside its failing round.
+const WHOLE_PREFIX: &str = "whole-";
+
 /// Returns the path of the original plan, if `path` is named like a cut plan.
 pub fn uncut_plan_path(path: &Path) -> Option<PathBuf> {
     Some(path.with_file_name(path.file_name()?.to_str()?.strip_prefix(CUT_PREFIX)?))
@@ -95,8 +101,13 @@ pub fn uncut_plan_path(path: &Path) -> Option<PathBuf> {
 
 /// Writes a failure's cut plan to `path`, and returns that path. If it has none, removes that of an earlier failure.
 pub fn save_cut_plan(path: PathBuf, done: &FinishedJob, build: &str) -> anyhow::Result<Option<PathBuf>> {
-    if let Some(cut) = &done.cut {
-        write_atomically(&path, &cut.plan.to_saved_text(&cut.result, build))?;
+    replace_or_remove(path, done.cut.as_ref().map(|cut| cut.plan.to_saved_text(&cut.result, build)).as_deref())
+}
+
+/// Writes `text` to `path`, and returns that path. Without a text, removes the file if it exists.
+fn replace_or_remove(path: PathBuf, text: Option<&str>) -> anyhow::Result<Option<PathBuf>> {
+    if let Some(text) = text {
+        write_atomically(&path, text)?;
         return Ok(Some(path));
     }
     if path.is_file() {

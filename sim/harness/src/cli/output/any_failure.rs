@@ -345,6 +345,9 @@ pub(crate) fn follow_up_lines(system: &AnySystem, class: Class, files: &FailureF
     if let Some(cut) = files.cut.as_ref().filter(|cut| **cut != files.shortest) {
         text += &command("Cut plan:", "replay", cut);
     }
+    if let Some(whole) = files.whole.as_ref().filter(|_| is_complete) {
+        text += &command("Original:", "replay", whole);
+    }
     if class.is_violation() && is_complete {
         text += &command("Shrink:", "shrink", &files.shortest);
     }

@@ -90,7 +90,9 @@ pub(super) fn examine(
         if (done.result.likeliest_damage().is_none() || any_failure::skips_experiments())
             && let Some(single_round) = round::run_failing_round(pool, plan, done, &args.without_check)?
         {
+            let whole_plan = plan.to_saved_text(&done.result, &build);
             (*plan, *done) = single_round;
+            done.whole_plan = Some(whole_plan);
         }
         let search = if *tested == 1 && groups.len() < FAILURES_IN_FULL { Search::Thorough } else { Search::Guess };
         diagnosis::diagnose(pool, plan, done, &args.without_check, search)?;
