@@ -27,7 +27,7 @@ pub struct Needs {
     pub had: BTreeSet<Term>,
     /// The excuses (events that relax a checker's rule) that the system file allowed, and that didn't hide the failure.
     pub excused: BTreeSet<Term>,
-    /// If the plan repeats its steps, the number of steps in a round. A step must then take effect in any one round.
+    /// If the plan repeats its steps, the number of steps in a round. One round must then have all needed steps.
     pub(crate) round: Option<usize>,
 }
 
@@ -39,7 +39,13 @@ impl Needs {
             let mut repetitions = (first..=step_count).filter(|other| self.within_round(*other) == first);
             self.steps.contains(&first) && repetitions.all(|other| idle.iter().any(|idle| idle.step == other))
         };
-        idle.iter().filter(|idle| is_missed(idle.step)).collect()
+        let always_missed: Vec<_> = idle.iter().filter(|idle| is_missed(idle.step)).collect();
+        let Some(round) = self.round.filter(|_| always_missed.is_empty()) else { return always_missed };
+
+        // The system recovers between two rounds, so steps that took effect in different ones did not test the bug.
+        let needed: Vec<_> = idle.iter().filter(|idle| self.steps.contains(&self.within_round(idle.step))).collect();
+        let incomplete_rounds: BTreeSet<usize> = needed.iter().map(|idle| (idle.step - 1) / round).collect();
+        if incomplete_rounds.len() < step_count.div_ceil(round) { Vec::new() } else { needed }
     }
 
     /// Returns the numbers that the needed steps have within their rounds.
@@ -130,6 +136,16 @@ fn format_term_line(term: &Term) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_needed_steps_of_a_repeated_test_must_take_effect_in_the_same_round() {
+        let needs = Needs { steps: [1, 2].into(), round: Some(3), ..Needs::default() };
+        let missed = |steps: [usize; 2]| {
+            let idle = steps.map(|step| IdleStep { step, kind: "kill".into(), why: "no event".into() });
+            Vec::from_iter(needs.missed(&idle, 6).iter().map(|idle| idle.step))
+        };
+        assert_eq!([[1, 2], [1, 6], [1, 4], [1, 5]].map(missed), [vec![], vec![], vec![1, 4], vec![1, 5]]);
+    }
 
     #[test]
     fn any_name_round_trips_and_errors_have_a_position() {
