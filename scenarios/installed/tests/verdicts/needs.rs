@@ -178,7 +178,7 @@ fn a_fix_that_makes_a_bug_rarer_is_not_confirmed() {
     let folder = with_failure(&system, &format!("/here/keeper one-in $RATE && {{ {ENDS}; }}"), 1);
     let confirm = format!("confirm {} --system system.toml", kept_plan(&folder));
     folder.write("system.toml", &system.replace("RATE=1", "RATE=100"));
-    expect(folder.line(&format!("{confirm} --runs 200")), 1, &[Is("/answer", "not-fixed")]);
+    expect(folder.line(&confirm), 1, &[Is("/answer", "not-fixed")]);
     folder
         .write("system.toml", &system.replace("RATE=1", "RATE=0").replace("exec", "mkdir two || kill -SEGV $$; exec"));
     expect(folder.line(&confirm), 1, &[Is("/answer", "other-failure")]);

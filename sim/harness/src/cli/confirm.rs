@@ -2,7 +2,7 @@
 //!
 //! A fix changes the timing, so a single pass proves little. The command needs the failure rate of the
 //! plan's regression test: the recorded one, or else one that it measures on the old build. That rate alone sets the
-//! number of passes at which the new build stops, so stopping there keeps the statistics valid. Seeds that are known to
+//! number of passes that the new build needs, so stopping early keeps the statistics valid. Seeds that are known to
 //! have failed run first, and are left out of the statistics.
 
 mod old_build;
@@ -55,6 +55,10 @@ const RUNS_DEFAULT: usize = 200;
 /// The new build stops early only after this many passes, because a wrong fix often just makes the bug rarer.
 const CLEAR_PASSES_MIN: u64 = 20;
 
+/// The new build stops early only after this many system calls, which cost some seconds. A cheap test thus also finds a
+/// bug that became much rarer. Unlike a time limit, this gives the same answer on every host.
+const CLEAR_CALLS_MIN: u64 = 300_000;
+
 /// The new build stops early only if the bug would have shown, except with this probability.
 const CLEAR_MISS_CHANCE: f64 = 0.001;
 
@@ -77,7 +81,8 @@ The new build has the present files and images, or what --system and --path name
 old build fails. Otherwise, that rate is measured on --old, or on the images, system file and releases that the plan
 pins, and is added to the plan.
 
-The command stops when the answer is clear. With --runs, the new build runs all seeds, to find a bug that became rarer.
+Unless its runs are cheap, the command stops when the answer is clear. With --runs, the new build always runs all seeds,
+to find a bug that became rarer.
 
 Exit status:
   0    fixed: no seed fails on the new build, and the chance of that without a fix is at most 1 in 128
@@ -215,7 +220,8 @@ fn run_test(
     }
     // Those seeds were selected because they failed, so their passes are not a random sample.
     results.sightings.passes = 0;
-    results.stops_when_clear = runs.is_none();
+    // The runs of a system without a system file are always cheap.
+    results.stops_when_clear = runs.is_none() && test.regression.plan.system.needs_system_file;
 
     // Without a failure on an old build, no number of passes would confirm anything.
     if results.sightings.failures == 0 {
@@ -284,6 +290,8 @@ struct ConfirmResults {
     passes_min: u64,
     /// Whether the new build stops once the answer is clear.
     stops_when_clear: bool,
+    /// The number of system calls in the new build's runs.
+    calls: u64,
 }
 
 /// The runs of one build that count neither as a pass nor as a failure, for example because they reached no verdict.
@@ -306,6 +314,7 @@ impl ConfirmResults {
             has_flaky_setup: false,
             passes_min: 0,
             stops_when_clear: false,
+            calls: 0,
         }
     }
 
@@ -367,6 +376,7 @@ impl ConfirmResults {
         // Teams list a failure in `known` until it is fixed, so no entry may accept the recorded failure here.
         // `validate_pass` marks a run with any other known failure as proving nothing.
         self.regression.validate_pass(&mut done.result);
+        self.calls += done.result.stats.steps;
         let no_known_failures = [];
         if !(self.has_flaky_setup && fails_in_setup(&done.result)) {
             self.totals.add(&RunRecord::new(&self.regression.plan, &done.result, &no_known_failures));
@@ -389,6 +399,7 @@ impl ConfirmResults {
         let uncounted = self.uncounted.get("new").map_or(0, |runs| runs.count);
         let is_futile = sightings.passes == 0 && uncounted >= RUNS_WITHOUT_PASS_MAX.max(sightings.seeds);
         let is_clear = sightings.luck() <= fix_confidence::FIXED_THRESHOLD
+            && self.calls >= CLEAR_CALLS_MIN
             && sightings.passes >= sightings.passes_needed(CLEAR_MISS_CHANCE).max(CLEAR_PASSES_MIN);
         stop_if(self.rules_out_fix() || is_futile || (is_clear && self.stops_when_clear))
     }
