@@ -4,6 +4,8 @@
 //! Other pages of the manual cover the system file's keys. The output therefore lists the keys last, and
 //! `docs/reference.md` omits that part.
 
+use std::collections::BTreeMap;
+
 use clap::{Arg, Command};
 
 use crate::{
@@ -16,6 +18,12 @@ use crate::{
     registry::Entry,
 };
 
+/// An option that this many commands describe in the same words is listed once, under "Shared options".
+const SHARING_COMMANDS_MIN: usize = 3;
+
+/// The system whose steps are listed without their fields, which would fill a fifth of the page. `list` prints them.
+const SUMMARISED_SYSTEM: &str = "store";
+
 /// Runs the `reference` command: prints the Markdown reference for the clap definition `program` and for the lists of
 /// `systems`.
 pub fn reference(systems: Systems, program: Command) -> u8 {
@@ -27,8 +35,11 @@ pub fn reference(systems: Systems, program: Command) -> u8 {
     text.push_str(&after_help_block(&program));
     let global_rows: String = program.get_arguments().filter(|arg| arg.is_global_set()).map(argument_row).collect();
     text.push_str(&format!("\n| option of all commands | meaning |\n|---|---|\n{global_rows}"));
-    append_subcommands(&program, &mut text);
-    append_developer_parts(&program, &mut text);
+    let shared_rows = shared_option_rows(&program);
+    text.push_str("\n### Shared options\n\nEach command below says which of these it takes.\n");
+    text.push_str(&format!("\n| option | meaning |\n|---|---|\n{}", shared_rows.concat()));
+    append_subcommands(&program, &shared_rows, &mut text);
+    append_developer_parts(&program, &shared_rows, &mut text);
 
     for system in systems.iter() {
         append_list(system, "steps", "Steps", &mut text);
@@ -49,37 +60,69 @@ pub fn reference(systems: Systems, program: Command) -> u8 {
 fn append_list(system: &'static AnySystem, list: &str, title: &str, text: &mut String) {
     let Some(entries) = list::entries(system, list) else { return };
     let suffix = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
-    text.push_str(&format!("\n## {title}{suffix}\n\n| name | meaning | details | example |\n|---|---|---|---|\n"));
-    text.extend(entries.iter().map(entry_row));
+    text.push_str(&format!("\n## {title}{suffix}\n\n"));
+    if system.name == SUMMARISED_SYSTEM {
+        text.push_str(&format!("`list {list} --matching NAME` prints the fields of each, with their defaults.\n\n"));
+        text.push_str("| name | meaning | example |\n|---|---|---|\n");
+        for entry in &entries {
+            let cells = [format!("`{}`", entry.name), entry.doc.clone(), format!("`{}`", entry.line)];
+            text.push_str(&markdown_row(&cells));
+        }
+    } else {
+        text.push_str("| name | meaning | details | example |\n|---|---|---|---|\n");
+        text.extend(entries.iter().map(entry_row));
+    }
+}
+
+/// Returns the sorted table rows of the options that at least [`SHARING_COMMANDS_MIN`] top-level commands share.
+fn shared_option_rows(program: &Command) -> Vec<String> {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for command in program.get_subcommands().filter(|command| !command.is_hide_set()) {
+        for option in command.get_arguments().filter(|arg| is_shown(arg) && !arg.is_positional()) {
+            *counts.entry(argument_row(option)).or_default() += 1;
+        }
+    }
+    counts.retain(|_, count| *count >= SHARING_COMMANDS_MIN);
+    counts.into_keys().collect()
+}
+
+/// Returns whether an argument belongs in its command's section.
+fn is_shown(argument: &Arg) -> bool {
+    !argument.is_hide_set() && !argument.is_global_set() && argument.get_id() != "help"
 }
 
 /// Appends a Markdown section for each visible subcommand of `parent`, recursively.
-fn append_subcommands(parent: &Command, text: &mut String) {
+fn append_subcommands(parent: &Command, shared_rows: &[String], text: &mut String) {
     for command in parent.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help") {
-        append_command(command, text);
+        append_command(command, shared_rows, text);
     }
 }
 
 /// Appends the Markdown section for one command: its usage, description, arguments and notes, followed by its
 /// subcommands.
-fn append_command(command: &Command, text: &mut String) {
+fn append_command(command: &Command, shared_rows: &[String], text: &mut String) {
     let usage = command.clone().render_usage().to_string();
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     text.push_str(&format!("\n### `{}`\n\n{about}.\n", usage.trim_start_matches("Usage: ")));
-    let is_shown = |arg: &&Arg| !arg.is_hide_set() && !arg.is_global_set() && arg.get_id() != "help";
-    text.push_str(&argument_table(command.get_arguments().filter(is_shown)));
+    let arguments = command.get_arguments().filter(|arg| is_shown(arg));
+    let (shared, own): (Vec<&Arg>, Vec<&Arg>) = arguments.partition(|arg| shared_rows.contains(&argument_row(arg)));
+    text.push_str(&argument_table(own.into_iter()));
+    let names: Vec<&str> = shared.into_iter().filter_map(Arg::get_long).collect();
+    if !names.is_empty() {
+        text.push_str(&format!("\n[Shared options](#shared-options): `--{}`.\n", names.join("`, `--")));
+    }
     text.push_str(&after_help_block(command));
-    append_subcommands(command, text);
+    append_subcommands(command, shared_rows, text);
 }
 
 /// Appends the Markdown section about the developer commands and options, which `--help` hides.
-fn append_developer_parts(program: &Command, text: &mut String) {
+fn append_developer_parts(program: &Command, shared_rows: &[String], text: &mut String) {
     text.push_str("\n## Commands and options that `--help` does not list\n\n");
     text.push_str("These mainly serve the development of Reenact itself. They are as stable as all others.\n");
     for command in program.get_subcommands() {
         let name = command.get_name();
         if DEVELOPER_COMMANDS.contains(&name) {
-            append_command(command, text);
+            append_command(command, shared_rows, text);
         }
         let options = argument_table(
             command.get_arguments().filter(|arg| DEVELOPER_OPTIONS.contains(&(name, arg.get_id().as_str()))),
