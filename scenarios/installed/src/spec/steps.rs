@@ -329,7 +329,7 @@ harness::actions! {
     ReadState "read-state", r#"{ at = "1s", do = "read-state" }"# {}
     /// Once the faults end, checks that the state matches the last one read. The clients then resume.
     CompareState "compare-state", r#"{ after = 1, do = "compare-state" }"# {}
-    /// Fails the awaited call with an error that Linux could return there. The call has no effect.
+    /// Fails the awaited call as Linux could. A failed sync drops unsynced data, and a write may be short.
     FailedCall "failed-call", r#"{ on = { fact = "calls", call = "sync" }, within = "5s", do = "failed-call" }"# {}
 }
 
