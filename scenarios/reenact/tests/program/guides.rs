@@ -162,7 +162,7 @@ fn a_test_follows_each_page_with_console_examples_and_few_lines_are_cut() {
 }
 
 #[test]
-#[ignore = "slow: it needs Python and etcd"]
+#[ignore = "slow: it needs Python"]
 fn the_tutorial_goes_from_init_to_a_confirmed_fix() {
     follow("docs/tutorial.md");
 }
