@@ -109,6 +109,10 @@ failpoints::sites! {
         SPLIT_REPLACES_A_PEER_WITH_A_REQUEST: Mark = "split-replaces-a-peer-with-a-request";
         /// Apply has merged a neighbour into a region whose peer is being removed.
         MERGE_WHILE_CLOSING: Mark = "merge-while-closing";
+        /// The raft loop reaches a merge before it has handled an earlier merge into the source.
+        MERGE_OVERTAKES_A_MERGE: Mark = "merge-overtakes-a-merge";
+        /// The raft loop reaches a merge before it has handled an earlier split of the source.
+        MERGE_OVERTAKES_A_SPLIT: Mark = "merge-overtakes-a-split";
         /// The source's log on another store may not have all entries that a merge needs.
         MERGE_WITHOUT_THE_SOURCE_LOG: Mark = "merge-without-the-source-log";
         /// The entries that were read for a merge belong to an earlier one.

@@ -29,7 +29,7 @@ use crate::{
     region::{Epoch, PeerId, Region, RegionId, Role},
     store::{
         fact::{raft, region},
-        msg::StoreMsg,
+        msg::{ApplyEvent, StoreMsg},
         peer::{
             Peer,
             merge::{self, MergedInto, TargetCheck, TargetState},
@@ -243,6 +243,7 @@ impl RaftLoop {
 
     /// Updates the maps after apply has committed a merge.
     pub(super) fn on_merged(&mut self, id: RegionId, index: u64, region: Region, source: &Region, source_peer: PeerId) {
+        self.handle_source_results(source.id);
         // A snapshot of another region may wait until the source has closed.
         self.on_source_closed(source.id);
         let mut size = (0, 0);
@@ -275,6 +276,29 @@ impl RaftLoop {
         self.remove_range(&before);
         self.insert_range(&region);
         self.ctx.env.emit(region::Fact::Changed { region, peer: me, reason: "merge".into(), index });
+    }
+
+    /// Handles the apply results that are still in the inbox of a merge's source.
+    ///
+    /// A poll can reach the target before the source. The source's results are older than the merge, and must not be
+    /// dropped with its peer, because a split or an earlier merge among them creates or removes other peers.
+    fn handle_source_results(&mut self, source: RegionId) {
+        let Some(peer) = self.peers.get_mut(&source) else { return };
+        for event in unhandled_events(peer) {
+            mark!(self.ctx.env.points, site::MERGE_OVERTAKES_A_MERGE, matches!(event, ApplyEvent::CommitMerge { .. }));
+            mark!(self.ctx.env.points, site::MERGE_OVERTAKES_A_SPLIT, matches!(event, ApplyEvent::Split { .. }));
+        }
+        let mut results = Vec::new();
+        for msg in std::mem::take(&mut peer.inbox) {
+            match &msg {
+                // A `closed` result would destroy the peer and clean a range that now belongs to the target.
+                StoreMsg::Applied(applied) if !applied.closed => results.push(msg),
+                _ => peer.inbox.push_back(msg),
+            }
+        }
+        for result in results {
+            self.handle(source, result);
+        }
     }
 
     /// Removes the peer of a merged region from the maps and from the data that the loop shares
@@ -503,6 +527,14 @@ impl RaftLoop {
             }
         }
     }
+}
+
+/// The events of the apply results that wait in a peer's inbox.
+fn unhandled_events(peer: &Peer) -> impl Iterator<Item = &ApplyEvent> {
+    peer.inbox.iter().flat_map(|msg| match msg {
+        StoreMsg::Applied(applied) => &applied.events[..],
+        _ => &[],
+    })
 }
 
 /// The merged regions that a snapshot lists.
