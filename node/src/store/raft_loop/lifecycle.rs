@@ -337,6 +337,10 @@ impl RaftLoop {
 
     /// Removes a peer that apply has closed: writes its tombstone, then cleans its range.
     pub(super) fn destroy(&mut self, id: RegionId) {
+        // The data already belongs to the target of the merge, which removes this peer later in this poll.
+        if self.has_unhandled_merge(id) {
+            return;
+        }
         let Some(mut peer) = self.peers.remove(&id) else { return };
         self.reject_inbox(&mut peer);
         self.incoming_snapshots.remove(&id);

@@ -195,6 +195,7 @@ impl RaftLoop {
             return;
         }
         let is_learner = self.is_learner(target);
+        let is_merged = self.peers[&target].sources.contains(source);
         match self.peers.get_mut(&source).filter(|peer| peer.closing.is_none()) {
             Some(peer) => {
                 peer.catch_up(&mut self.ctx, commit, entries);
@@ -206,6 +207,8 @@ impl RaftLoop {
                 mark!(self.ctx.env.points, site::RECOVERY_REMOVED_MERGE_SOURCE);
                 self.start_destroy(target, "recovery");
             }
+            // The source caught up by itself, and the result of the merge overtook this request in a long mailbox.
+            None if is_merged => {}
             None => {
                 let cause =
                     format!("region {target} cannot merge with region {source}, which has no peer on this store");
@@ -301,6 +304,12 @@ impl RaftLoop {
         }
     }
 
+    /// Whether apply has merged this region into another one, and the result still waits in the target's inbox.
+    pub(super) fn has_unhandled_merge(&self, id: RegionId) -> bool {
+        let mut events = self.peers.values().flat_map(unhandled_events);
+        events.any(|event| matches!(event, ApplyEvent::CommitMerge { source, .. } if source.id == id))
+    }
+
     /// Removes the peer of a merged region from the maps and from the data that the loop shares
     /// with other tasks.
     fn remove_source_peer(&mut self, peer: &Peer, merged: MergeState, by: &'static str) {
@@ -345,8 +354,11 @@ impl RaftLoop {
             // A source may still have to apply the split that creates the target here. That split
             // replaces the target's uninitialized peer. The snapshot would be lost with that peer,
             // and the source would be gone.
-            let splits =
-                !target.region.is_initialized() && sources.iter().any(|other| !self.peers[other].is_apply_idle());
+            let may_split = |source: &Peer| {
+                let has_split = unhandled_events(source).any(|event| matches!(event, ApplyEvent::Split { .. }));
+                has_split || !source.is_apply_idle()
+            };
+            let splits = !target.region.is_initialized() && sources.iter().any(|other| may_split(&self.peers[other]));
             mark!(self.ctx.env.points, site::SOURCE_STILL_HAS_TO_SPLIT, splits);
             // The target's apply may hold a commit of the merge, which needs the source.
             if closing
