@@ -28,6 +28,8 @@ failpoints::sites! {
         APPLIED_SNAPSHOT_OUTLIVES_ITS_PEER: Mark = "applied-snapshot-outlives-its-peer";
         /// An empty region replaces data that was written in another region.
         RANGE_IS_LOST_WITH_OTHER_DATA: Mark = "range-is-lost-with-other-data";
+        /// A region is lost, but one of its writes survives in a region that took over the keys.
+        WRITE_OUTLIVES_ITS_REGION: Mark = "write-outlives-its-region";
         /// A snapshot replaces entries that a deposed leader had acknowledged.
         SNAPSHOT_REPLACES_ACKNOWLEDGED_ENTRIES: Mark = "snapshot-replaces-acknowledged-entries";
         /// A vote is durable in an earlier place than the last one.

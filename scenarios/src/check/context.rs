@@ -168,7 +168,7 @@ impl harness::system::Context<Store> for CheckContext {
             Body::Simulator(simulator_event) => self.files.on(event.node, simulator_event),
             _ => {}
         }
-        self.cuts.on(event, self.reference.as_mut(), &self.points);
+        self.cuts.on(event, self.reference.as_mut(), &self.client_ops, &self.points);
     }
 
     fn points(&self) -> Points {

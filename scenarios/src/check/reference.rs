@@ -222,6 +222,11 @@ impl Reference {
         self.applied_writes.get(&timestamp).copied()
     }
 
+    /// The keys that have a value or a tombstone in a region.
+    pub(crate) fn keys(&self, region: RegionId) -> impl Iterator<Item = &[u8]> {
+        self.regions.get(&region).into_iter().flat_map(|data| data.keys.keys().map(|key| &key[..]))
+    }
+
     /// Whether the data of a region is certain.
     pub fn is_certain(&self, region: RegionId) -> bool {
         self.regions.get(&region).is_some_and(|data| data.certain)

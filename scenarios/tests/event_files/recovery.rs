@@ -11,12 +11,12 @@ use scenarios::event::{OpOutcome, SimulatorEvent};
 
 use super::{
     Case, passes,
-    run_builder::{RunBuilder, put, region, seen, with_peers},
+    run_builder::{RunBuilder, put, region, seen, split, with_peers},
     violates,
 };
 
 pub fn cases() -> Vec<Case> {
-    [losses(), unknown_to_survivors(), ends(), finished(), leaders()].into_iter().flatten().collect()
+    [losses(), lost_parents(), unknown_to_survivors(), ends(), finished(), leaders()].into_iter().flatten().collect()
 }
 
 /// Region 1 has three peers. All have entry 6, and the first two have entry 7. Both writes are
@@ -172,6 +172,52 @@ fn losses() -> Vec<Case> {
         violates("content-equals-reference", "content-differs", "the engine has a lost write", |run| {
             recovers(run);
             run.hashed(3, 1, 7, &[("a", 11, "y"), ("b", 12, "z")], "compute-hash");
+        }),
+    ]
+}
+
+/// Region 1 applies a write of `key` with timestamp 10, and splits at `m`. Only its child, which has the keys below
+/// `m`, survives. Returns the operation of the write, which has no response yet.
+fn only_the_child_survives(run: &mut RunBuilder, key: &str) -> u64 {
+    run.bootstrapped();
+    for store in 1..=3 {
+        run.fact(store, lifecycle::Fact::Started { store: store.into(), release: "8.1.0".into(), peers: 1 });
+    }
+    let write = run.invoke_write(10, &[(key, Some("x"), None)]);
+    run.applied(1, 6, 6, put(1, key, 10, Some("x"))).get(key, 10, Some("x"));
+    let child = region(2, "", "m", 2);
+    run.applied(1, 7, 6, split(1, "m", 2)).changed(1, &region(1, "m", "", 2), "split", 7);
+    run.changed(1, &child, "split", 7).changed(3, &child, "snapshot", 5);
+    stores_lost(run, &[1, 2]);
+    let empty = with_peers(&region(3, "m", "", 1), 1, &[(33, 3)]);
+    run.fact(3, Fact::EmptyRegionCreated { region: empty, peer: 33 });
+    write
+}
+
+/// Writes of a region that is lost after a split.
+fn lost_parents() -> Vec<Case> {
+    let check = "acknowledged-writes-survive";
+    vec![
+        passes(check, "the child acknowledges the retry of a write that it inherited", |run| {
+            let write = only_the_child_survives(run, "a");
+            run.applied_in(3, 2, 6, 6, put(2, "a", 10, Some("x")));
+            run.returned(write, OpOutcome::Written { timestamp: 10 });
+        }),
+        violates(check, "acknowledged-before-applied", "no peer applies the retry of a lost write", |run| {
+            let write = only_the_child_survives(run, "z");
+            run.returned(write, OpOutcome::Written { timestamp: 10 });
+        }),
+        violates(check, "acknowledged-before-applied", "the child does not apply a new write", |run| {
+            only_the_child_survives(run, "a");
+            run.put("a", 11, "y");
+        }),
+        passes("linearizable", "a write is lost with the parent", |run| {
+            only_the_child_survives(run, "z");
+            run.get("z", 0, None);
+        }),
+        violates("linearizable", "value-vanished", "the child loses a write that it inherited", |run| {
+            only_the_child_survives(run, "a");
+            run.get("a", 0, None);
         }),
     ]
 }

@@ -12,10 +12,12 @@
 //! the source at the rollback.
 //!
 //! If no store has a peer of a region any more, unsafe recovery creates an empty region in its
-//! range. The whole history of the old region is then lost.
+//! range. The writes of the old region are then lost, unless a split or a merge had moved their keys
+//! to a surviving region.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use failpoints::{Points, mark};
 use node::{
     fact::{Fact, Mark},
@@ -26,7 +28,10 @@ use node::{
 };
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
-use super::super::{log_ring::LogRing, reference::Reference};
+use super::{
+    super::{log_ring::LogRing, reference::Reference},
+    client_ops::ClientOps,
+};
 use crate::{
     event::{Body, Event, NodeId, SimulatorEvent},
     site::check as site,
@@ -144,7 +149,7 @@ impl Cuts {
     }
 
     #[inline]
-    pub(super) fn on(&mut self, event: &Event, reference: Option<&mut Reference>, points: &Points) {
+    pub(super) fn on(&mut self, event: &Event, reference: Option<&mut Reference>, ops: &ClientOps, points: &Points) {
         self.new_cut = None;
         let survives = self.failed_nodes.is_empty() || !self.failed_nodes.contains(&event.node);
         match &event.body {
@@ -225,7 +230,7 @@ impl Cuts {
             Body::Node(Fact::Region(region::Fact::MergeRolledBack { region, index, .. })) if survives => {
                 self.rollbacks.insert((*region, *index));
             }
-            Body::Node(Fact::Recovery(fact)) => self.recovery(event.node, fact, reference, points),
+            Body::Node(Fact::Recovery(fact)) => self.recovery(event.node, fact, reference, ops, points),
             Body::Node(Fact::Placement(placement::Fact::RecoveryBegun { .. })) => self.later_losses.clear(),
             Body::Simulator(SimulatorEvent::DiskWiped {}) => {
                 let stores = self.nodes.iter().filter(|(_, node)| **node == event.node).map(|(store, _)| *store);
@@ -251,7 +256,14 @@ impl Cuts {
         self.surviving.retain(|(other, _), _| *other != node);
     }
 
-    fn recovery(&mut self, node: NodeId, fact: &recovery::Fact, reference: Option<&mut Reference>, points: &Points) {
+    fn recovery(
+        &mut self,
+        node: NodeId,
+        fact: &recovery::Fact,
+        reference: Option<&mut Reference>,
+        ops: &ClientOps,
+        points: &Points,
+    ) {
         match fact {
             recovery::Fact::ForceLeaderEntered { region, peer, term, last_index, .. } => {
                 self.had_force_leader.insert(*region);
@@ -271,7 +283,15 @@ impl Cuts {
                 let lost_range = (lost_regions.len() == old.len()).then(|| region.clone());
                 let mut lost = Vec::new();
                 if let Some(reference) = reference {
-                    lost_regions.iter().for_each(|id| lost.extend(reference.remove(*id)));
+                    let keys = self.surviving_keys(reference, region);
+                    let write_survives = |timestamp| {
+                        let write = ops.write(timestamp);
+                        let is_held =
+                            write.is_some_and(|write| write.edits.iter().all(|edit| keys.contains(&edit.key)));
+                        mark!(points, site::WRITE_OUTLIVES_ITS_REGION, is_held);
+                        is_held
+                    };
+                    lost_regions.iter().for_each(|id| lost.extend(reference.remove_except(*id, write_survives)));
                 }
                 self.newest.retain(|id, _| !lost_regions.contains(id));
                 let (region, epoch) = (region.id, region.epoch);
@@ -280,6 +300,17 @@ impl Cuts {
             }
             _ => {}
         }
+    }
+
+    /// The keys that surviving regions hold outside the range of a new, empty region.
+    fn surviving_keys(&self, reference: &Reference, empty: &Region) -> SortedVectorSet<Bytes> {
+        let mut keys = SortedVectorSet::new();
+        for region in self.newest_surviving_regions() {
+            for key in reference.keys(region.id).filter(|key| region.contains(key) && !empty.contains(key)) {
+                keys.insert(Bytes::copy_from_slice(key));
+            }
+        }
+        keys
     }
 
     /// Makes a cut. The log on `node` continues after `last_index` in `term`, and `from` is the first lost entry.

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use node::region::{Epoch, Region, RegionId};
 
-use super::{KeyVersion, Reference, RegionData, summarize};
+use super::{AppliedWrite, KeyVersion, Reference, RegionData, summarize};
 
 /// The number of changes that the log keeps.
 const KEPT_CHANGES: usize = 8192;
@@ -105,7 +105,7 @@ impl Reference {
     pub fn undo_from(&mut self, region: RegionId, from: u64) -> Vec<u64> {
         let mut lost = Vec::new();
         self.undo(region, from, &mut lost);
-        self.remove_writes(|id, index| lost.iter().any(|(region, from)| *region == id && index >= *from))
+        self.remove_writes(|_, write| lost.iter().any(|(region, from)| *region == write.region && write.index >= *from))
     }
 
     /// Takes back the entries of a region from `from` on, and all that followed from them in other
@@ -126,12 +126,17 @@ impl Reference {
 
     /// Removes a region with all its data. Returns the timestamps of the lost writes.
     pub fn remove(&mut self, region: RegionId) -> Vec<u64> {
-        self.regions.remove(&region);
-        self.remove_writes(|id, _| id == region)
+        self.remove_except(region, |_| false)
     }
 
-    fn remove_writes(&mut self, is_lost: impl Fn(RegionId, u64) -> bool) -> Vec<u64> {
-        let lost = self.applied_writes.iter().filter(|(_, write)| is_lost(write.region, write.index));
+    /// Removes a region, but keeps each write whose timestamp `survives`. Returns the timestamps of the lost writes.
+    pub(crate) fn remove_except(&mut self, region: RegionId, survives: impl Fn(u64) -> bool) -> Vec<u64> {
+        self.regions.remove(&region);
+        self.remove_writes(|timestamp, write| write.region == region && !survives(timestamp))
+    }
+
+    fn remove_writes(&mut self, is_lost: impl Fn(u64, &AppliedWrite) -> bool) -> Vec<u64> {
+        let lost = self.applied_writes.iter().filter(|(timestamp, write)| is_lost(**timestamp, write));
         let lost: Vec<u64> = lost.map(|(&timestamp, _)| timestamp).collect();
         for timestamp in &lost {
             self.applied_writes.remove(timestamp);
