@@ -304,6 +304,16 @@ pub fn names(plan: &Plan) -> Vec<String> {
         .collect()
 }
 
+/// Returns the release that has to export the raft log before a store can start as `to`.
+///
+/// Any of the `earlier` releases may have written the log, because the later ones may never have opened the disk. An
+/// export does nothing if the log is already in the old layout.
+fn exporting_release(earlier: &[String], to: &str) -> Option<String> {
+    let to = Release::parse(to).ok()?;
+    let exports = |from: &Release| from.may_roll_back_to(to) && from.exports_raft_log_to(to);
+    earlier.iter().rfind(|name| Release::parse(name).is_ok_and(exports)).cloned()
+}
+
 impl Member {
     /// The running incarnation, if there is one.
     pub fn live(&self) -> Option<Live> {
@@ -333,10 +343,9 @@ impl Member {
             }
             return;
         }
-        self.earlier_releases.lock().push(from.clone());
-        let releases = Release::parse(&from).ok().zip(Release::parse(to).ok());
-        let exports = releases.is_some_and(|(from, to)| from.may_roll_back_to(to) && from.exports_raft_log_to(to));
-        *self.exporting.lock() = (exports && prepared).then_some(from);
+        let mut earlier_releases = self.earlier_releases.lock();
+        earlier_releases.push(from);
+        *self.exporting.lock() = exporting_release(&earlier_releases, to).filter(|_| prepared);
     }
 
     /// Returns to the previous release after the placement driver or the disk refused the current
@@ -353,8 +362,10 @@ impl Member {
             // The next start is that of another program, so the supervisor counts anew. If no release is left to
             // return to, refusals still add up to a crash loop.
             self.process.forget_exits();
-            // The refused release no longer needs the exported raft log.
-            *self.exporting.lock() = None;
+            // The refused release may have interrupted the export for the previous one.
+            let exporting = exporting_release(&earlier_releases, &release);
+            mark!(points, site::EXPORT_RESUMES_AFTER_A_REFUSAL, exporting.is_some());
+            *self.exporting.lock() = exporting;
         }
     }
 
@@ -411,6 +422,8 @@ impl Member {
             if let Some(from) = exporting {
                 // A refused release must not change the disk.
                 Store::check_release(&env, &options).await?;
+                let skips_a_release = self.earlier_releases.lock().last() != Some(&from);
+                mark!(points, site::EXPORT_SKIPS_A_RELEASE, skips_a_release);
                 Store::export_raft_log(&env, &options::store(plan, name, wipes, &from)).await?;
                 // A step that waits for the end of the export may have changed the release again.
                 self.exporting.lock().take_if(|release| *release == from);

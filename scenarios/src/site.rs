@@ -56,5 +56,9 @@ failpoints::sites! {
         RELEASE_CHANGES_AS_A_STORE_STARTS: Mark = "release-changes-as-a-store-starts";
         /// A store gets the release that it has, while it still exports its raft log for that release.
         EXPORT_GOES_ON: Mark = "export-goes-on";
+        /// An earlier release exports the raft log, because the store never served as the previous one.
+        EXPORT_SKIPS_A_RELEASE: Mark = "export-skips-a-release";
+        /// A store goes back from a refused release to one that needs an export of the raft log.
+        EXPORT_RESUMES_AFTER_A_REFUSAL: Mark = "export-resumes-after-a-refusal";
     }
 }
