@@ -178,3 +178,50 @@ fn disk_errors_in_two_files_are_two_entries() {
         assert!(junit.contains("failed write of `a.inf`") && junit.contains("failed write of `b.inf`"), "{junit}");
     }
 }
+
+#[test]
+fn shrink_starts_from_a_cut_with_another_symptom_and_shows_both() {
+    let system = REWRITES.replace("echo warning: as usual", "echo >>starts");
+    let system = system.replace("echo fatal;", "[ $(wc -l <starts) = 2 ] && echo fatal early || echo fatal late;");
+    let kills = ["50ms", "90ms"].map(|at| format!("{{ at = '{at}', do = 'kill', node = 'db', down = '10ms' }}, "));
+    let folder = Folder::new("").explaining();
+    folder.write_plan(&system, &(kills.concat() + &kill_at("a.inf").replacen('{', "{ after = 2,", 1)));
+    let signs = [Prints("1 of 3 steps left"), Prints("fatal early"), Prints("exit: fatal late")];
+    expect(folder.run(&["shrink", "plan.toml"]), 0, &signs);
+}
+
+#[test]
+fn a_cut_keeps_the_earlier_command_that_created_the_lost_file() {
+    let system = format!(
+        "[node.db]\ncommand = '''mkdir d && : >saved && sync; [ -s saved ] && {{ cat d/a.inf || exit 1; }}\n\
+         exec /here/keeper serve log'''\n[admin.other]\ncommand = 'true'\n\
+         [admin.save]\nlocal = true\ncommand = ': >d/a.inf; echo >saved; sync saved'\n{}",
+        crate::folder::CLIENT
+    );
+    let actions = [
+        "'admin', name = 'save', node = 'db'",
+        "'work'",
+        "'check'",
+        "'admin', name = 'other', node = 'db'",
+        "'work'",
+        "'check'",
+        "'power-loss', node = 'db', disk = 'posix', draw = 1",
+        "'check'",
+    ];
+    let steps: String = (1..).zip(actions).map(|(step, it)| format!(", {{ after = {step}, do = {it} }}")).collect();
+    let folder = Folder::new("").explaining();
+    folder.write_plan(&system, &format!("{{ at = '0s', do = 'work', writes = 1 }}{steps}"));
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("a plan cut to 6 of the 9 steps fails too")]);
+}
+
+#[test]
+fn run_keeps_the_whole_plan_beside_its_failing_round() {
+    let node = "[node.db]\ncommand = 'mkdir began || exit 1; exec /here/keeper serve log'\n";
+    let folder = Folder::new(&format!("{node}{}faults = ['kill', 'restart']", crate::folder::CLIENT));
+    expect(folder.line("run system.toml --seed 1 --out out"), 1, &[]);
+    let [round, whole] = ["out/faults-1.toml", "out/whole-faults-1.toml"].map(|file| {
+        expect(folder.run(&["replay", file]), 0, &[Prints("as recorded")]);
+        fs::read_to_string(folder.path(file)).unwrap().matches("do = ").count()
+    });
+    assert!(round < whole, "{round} {whole}");
+}

@@ -124,7 +124,15 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     shrinker.deadline -= measuring_time;
     let uncut = save::uncut_plan_path(&args.file).and_then(|path| input::any_plan_file(systems, &path).ok());
     let unshrunk = measure::unshrunk_variants(&plan, &first, uncut.as_ref());
-    let mut shrunk = shrinker.search(&plan, first, save)?;
+    // A cut drops the plan's triggers, which a hand-written plan must keep.
+    let may_cut = uncut.is_none() && first.triggers.is_empty();
+    let cut =
+        if may_cut { campaign::diagnosis::confirmed_cut(&shrinker.candidate_pool(), &plan, &first)? } else { None };
+    let first_symptom = first.verdict.fingerprint.clone();
+    let mut shrunk = match cut {
+        Some(cut) => shrinker.search(&cut.plan, cut.result, save)?,
+        None => shrinker.search(&plan, first, save)?,
+    };
     save(&shrunk)?;
     // The cause helps to aim the regression test, so it may take a quarter of that time.
     shrunk.diagnose(&Pool { deadline: Some(deadline - measuring_time * 3 / 4), ..shrinker.pool }, Search::Guess)?;
@@ -144,8 +152,12 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
 
     let ShrunkPlan { plan: smallest, result, .. } = &shrunk;
     let progress = progress_line(&shrunk, plan.body.steps.len());
-    let explanation =
+    let mut explanation =
         any_failure::confirmed_cause_lines(result) + &any_failure::format_explanation(smallest, result, &experiments);
+    if result.verdict.fingerprint != first_symptom {
+        explanation +=
+            &format!("  in the original plan, this cause has another symptom: {}\n", text::inline(&first_symptom));
+    }
     output::print_guarded(&format!(
         "{smallest}\n{}. {}\n{explanation}{progress}\n{rate}Reproduce: {} replay {}\n{page}",
         any_failure::outcome_label(result.verdict.class, &result.verdict.check),

@@ -47,6 +47,8 @@ pub struct FileDamage {
     pub has_direct_clue: bool,
     /// Whether a power loss undid changes to a file.
     pub has_lost_data: bool,
+    /// The zero-based index of the admin command that probably created the file which a power loss took away.
+    pub creating_step: Option<usize>,
     /// The zero-based index of the later restart after which the damage first showed.
     pub revealing_step: Option<usize>,
     /// The report lines with the step, its files, and the warnings about them.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use harness::{
     Plan,
     any::{AnyPlan, CutPlan, Diagnosis, RunVariant, Search},
+    failure::SubjectKind,
     plan::{FactValue, When},
     result::{
         RunResult,
@@ -143,11 +144,22 @@ impl<'a> Experiments<'a, '_> {
     /// Tests one fault, with the cheapest cut first.
     fn test(&mut self, index: usize) -> Option<Diagnosis> {
         let revealing = self.damage(index).and_then(|damage| self.faults.index_of(damage.revealing_step?));
+        let revealing = self.failed_command(index).or(revealing);
         let last = self.faults.suspects[0];
         let is_revealed_by_command = self.faults.damaging == Some(index) && last > index && self.is_command(last);
-        cuts::attempts(revealing.or(is_revealed_by_command.then_some(last)))
+        let creating_step = self.damage(index).and_then(|damage| damage.creating_step);
+        cuts::attempts(revealing.or(is_revealed_by_command.then_some(last)), creating_step)
             .into_iter()
             .find_map(|(extent, revealing)| self.test_cut(index, extent, revealing))
+    }
+
+    /// If the failure is that of an admin command, returns its last start after a fault that damaged files.
+    fn failed_command(&self, index: usize) -> Option<usize> {
+        self.damage(index)?;
+        let subject = self.result.failure_details()?.subject.as_ref().filter(|it| it.kind == SubjectKind::Admin)?;
+        let is_subject = |action: &Action| matches!(action, Action::Admin { name, .. } if *name == subject.name);
+        (index + 1..self.faults.count())
+            .rfind(|later| self.faults.steps(*later).any(|timing| is_subject(&self.plan.steps[timing.position].action)))
     }
 
     /// Returns the diagnosis if this cut fails, and passes without the suspected fault.

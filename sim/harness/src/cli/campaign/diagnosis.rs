@@ -16,6 +16,7 @@ use crate::{
         worker::Job,
     },
     report::blame::Blame,
+    result::RunResult,
     run::RunOptions,
 };
 
@@ -63,6 +64,18 @@ pub fn diagnose(
         story.damaging_step = None;
     }
     Ok(())
+}
+
+/// If the failure or a warning names a damaged file, tests that guess. Returns the cut plan if it confirms the cause,
+/// even with another symptom.
+pub fn confirmed_cut(pool: &Pool, plan: &AnyPlan, result: &RunResult) -> io::Result<Option<CutPlan>> {
+    if !result.likeliest_damage().is_some_and(|damage| damage.has_direct_clue) {
+        return Ok(None);
+    }
+    let done = FinishedJob::new(0, result.clone(), String::new());
+    let Diagnosis { guilty, cut, .. } = find_cause(pool, plan, &done, blame::NO_DISABLED_CHECKS, Search::Guess)?;
+    let is_same_bug = |cut: &CutPlan| guilty.is_some() && cut.result.confirmed_parts == result.confirmed_parts;
+    Ok(cut.filter(is_same_bug))
 }
 
 /// Lets the system run its experiments in the pool's workers.
