@@ -93,6 +93,8 @@ pub use self::{
     root::accounts::users,
     workspace::{Shell, Workspace},
 };
+#[doc(hidden)]
+pub use workspace::Bytecode;
 
 /// The directory in which programs see their machine's simulated disk.
 pub const DISK: &str = "/disk";

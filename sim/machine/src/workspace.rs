@@ -6,9 +6,11 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `bytecode` | adds Python's compiled modules from an earlier copy |
 //! | `copy` | copies the project, and mounts its large parts through overlays |
 //! | `shell` | adds the user's account, the home directory, and all other directories in which the user can write |
 
+mod bytecode;
 mod copy;
 mod shell;
 
@@ -20,7 +22,7 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 
 use self::copy::{Copier, CopySelection};
-pub use self::shell::Shell;
+pub use self::{bytecode::Bytecode, shell::Shell};
 use crate::{
     DISK, HERE, MACHINE_DIR,
     cluster::Outside,

@@ -56,6 +56,7 @@ fn serve_run_request() -> ExitCode {
         }
         Purpose::Learn => run::respond_and_exit(&run::generator::learn_inside(plan, job)),
         Purpose::RecordingPlaces => run::respond_and_exit(&run::test::sharing::record_inside(plan, job)),
+        Purpose::RecordingBytecode => run::test::bytecode::record_inside(plan, job),
         Purpose::ListFiles => run::respond_and_exit(&run::used::list_files_inside(plan, job)),
         // The remaining purposes are the measurements of `bench`.
         _ => run::respond_and_exit(&bench::measure_in_this_process(plan, job)),

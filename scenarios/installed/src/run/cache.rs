@@ -104,8 +104,7 @@ impl CachedRequest<'_> {
         let directory = format!("{:?}", fs::canonicalize(&self.system.directory).ok());
         let attached_hashes: Vec<u128> = self.attached.iter().map(|bytes| xxh3_128(bytes)).collect();
 
-        let json = serde_json::to_vec(&(identity, attached_hashes, variables, directory, &snapshot.hash));
-        images::digest_of(&json.expect("a request is plain data")).replace(':', "-")
+        entry_name(&(identity, attached_hashes, variables, directory, &snapshot.hash))
     }
 
     /// Hashes the parts of the host that affect a run although no program looks them up, including everything that is
@@ -138,6 +137,25 @@ impl CachedRequest<'_> {
         let request = IsolatedRequest::Compare(InputCheck { here: self.here.to_vec(), inputs });
         machine::ask(&request, &[]) == Ok(true)
     }
+}
+
+/// Lets the processes of one command share a value and its raw bytes. No inputs are checked, so `identity` must name
+/// the command. Without a cache, each process computes the value itself.
+pub(super) fn share<T: Serialize + DeserializeOwned, E>(
+    identity: &impl Serialize,
+    compute: impl FnOnce() -> Result<(T, Vec<u8>), E>,
+) -> Result<(T, Vec<u8>), E> {
+    let Some(store) = Store::open() else { return compute() };
+    let key = entry_name(identity);
+    let _lock = store.lock(&key, Duration::MAX);
+    match store.load(&key) {
+        Some(stored) => Ok(stored),
+        None => compute().inspect(|(value, bytes)| store.save(&key, value, bytes)),
+    }
+}
+
+fn entry_name(identity: &impl Serialize) -> String {
+    images::digest_of(&serde_json::to_vec(identity).expect("a request is plain data")).replace(':', "-")
 }
 
 /// Returns the canonical form of `path`, or `path` itself if it does not exist.

@@ -11,8 +11,9 @@ use harness::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Job, Observer, Purpose, RunError, STANDSTILL_DIVISOR, cache,
+    Job, Observer, Purpose, RunError, cache,
     core::{Phase, Stop},
+    job::STANDSTILL_DIVISOR,
     script, users,
     world::World,
 };

@@ -188,8 +188,14 @@ impl Test {
         if self.environment_mode != EnvironmentMode::Shell || self.shell.is_some() {
             return None;
         }
-        Some(format!("{}\n\n{}", text.trim_end(), shell::record_environment(directory, self.is_standalone)))
+        Some(format!("{}\n\n{}", text.trim_end(), shell::record_environment(directory, self)))
     }
+}
+
+/// Returns a system file's text without the tables that `reenact test` appends after it has seen results.
+pub fn without_result_tables(text: &str) -> &str {
+    let starts = ["\n\n[baseline]\n", rerun::HEADER].into_iter().filter_map(|header| text.find(header));
+    text[..starts.min().unwrap_or(text.len())].trim_end()
 }
 
 /// Returns the program and arguments of the `command` key in `[test]` if it is a list. The result is empty if the key

@@ -2,7 +2,10 @@
 
 use crate::{
     folder::Folder,
-    outcome::{Sign::Is, expect},
+    outcome::{
+        Sign::{Is, Prints},
+        expect,
+    },
     own_tests::{SIMULATED, project, test},
 };
 
@@ -70,4 +73,26 @@ fn known_tolerates_a_timing_assumption_but_not_a_case_that_is_stuck() {
 fn the_timeout_starts_again_with_each_case() {
     expect(with_jobs("Long").line("run strict.toml --seed 5"), 0, &[]);
     expect(with_jobs("Hung").line("run strict.toml --seed 5"), 1, &[]);
+}
+
+#[test]
+fn python_compiles_a_large_project_once_and_never_runs_stale_code() {
+    let folder = project("");
+    let write_shop = |price: u8| folder.write("shop.py", &format!("price = {price}\n#{}", "x".repeat(40_000)));
+    folder.write(
+        "check.py",
+        "import sys\nsys.addaudithook(lambda event, _: event == 'compile' and sys.argv.append(1))\n\
+        import shop\nassert len(sys.argv) == 1, 'compiled again'\nassert shop.price == 1, 'wrong price'",
+    );
+    folder.write(
+        "t.toml",
+        "[test]\ncommand = ['/usr/bin/python3', 'check.py']\nsurroundings = 'shell'\nvary-time = true",
+    );
+    write_shop(1);
+    expect(folder.line("run t.toml --seeds 1..2"), 0, &[]);
+    write_shop(2);
+    expect(folder.run(&["run", "t.toml", "--seed", "5"]), 1, &[Prints("AssertionError: wrong price")]);
+    // The replay does not depend on the cache.
+    let mut replay = folder.command(&["replay", "target/reenact/faults-5.toml"]);
+    expect(Folder::finish(replay.env("REENACT_CACHE_SIZE", "0")), 0, &[Prints("as recorded")]);
 }

@@ -77,6 +77,12 @@ impl Cluster {
         Ok(working_directory)
     }
 
+    /// Returns the modules that Python has compiled in a machine's copy of the project.
+    #[doc(hidden)]
+    pub fn workspace_bytecode(&self, host: HostId) -> crate::Bytecode {
+        crate::Bytecode::collect(&self.private_path(host, "disk").join("project"))
+    }
+
     /// Makes `owner` the simulated owner of `path` and of everything below it. Doesn't descend into mounts of any other
     /// device than `disk_device`, and skips files that cannot be read.
     fn set_owner_recursively(&mut self, path: &Path, disk_device: u64, owner: Owner) {

@@ -50,6 +50,9 @@ pub struct Shell {
     /// Whether only a few small directories of a large project are copied, and the others mounted.
     #[doc(hidden)]
     pub mounts_large_project: bool,
+    /// Python's compiled modules, which are added to the copy of the project.
+    #[doc(hidden)]
+    pub bytecode: super::Bytecode,
 }
 
 /// A [`Shell`] with open handles to the host directories that its test needs. The handles remain usable after the
@@ -235,6 +238,7 @@ impl OpenedShell {
         let original = new_mount_path()?;
         project.mount_read_only(&original)?;
         let dates = copier.copy_project(&original, &selection, &disk.join("project"), date_ns)?;
+        shell.bytecode.restore(&disk.join("project"))?;
         fs::set_permissions(disk.join("project"), original.metadata()?.permissions())?;
 
         // The copy also appears at the project's real path, because programs that were compiled on this host refer to

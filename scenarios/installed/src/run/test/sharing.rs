@@ -33,7 +33,7 @@ const RECORDING_STALL: Nanos = Nanos::millis(1);
 /// memory.
 const RECORDING_TEST_THREADS: u64 = 4;
 
-/// The reason why the recording run that finds which of a test's instructions access only private memory has no result.
+/// The reason why a recording run of a test has no result.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum RecordingError {
     #[error(transparent)]

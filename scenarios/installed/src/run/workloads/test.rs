@@ -19,7 +19,7 @@ pub mod state;
 
 use harness::{Plan, cases::TestCase, evidence::Row, plan::Nanos};
 use machine::{
-    Program,
+    Bytecode, Program,
     cluster::{Cluster, HostId, ProgramId},
 };
 
@@ -56,6 +56,13 @@ const NAME: &str = "test";
 /// does not compile. The run receives it in its initial [`WorkloadStates`].
 pub struct CompiledTest(pub Result<TestCommands, CompileError>);
 
+/// If a run's initial [`WorkloadStates`] have this, its test stops at the first case, or after [`IMPORT_TIME_MAX`].
+pub struct OnlyImports;
+
+/// The time that a test gets to import its modules, and the interval at which the run looks for its first case.
+const IMPORT_TIME_MAX: Nanos = Nanos::secs(10);
+const IMPORT_POLL: Nanos = Nanos::millis(5);
+
 /// The workload that runs the user's own test command from `[test]`. Its state during a run is a [`TestRun`].
 #[derive(Debug)]
 struct TestWorkload;
@@ -78,7 +85,8 @@ impl Declared for TestWorkload {
 impl Workload for TestWorkload {
     fn prepare(&self, plan: &Plan<Installed>, states: &mut WorkloadStates) -> Result<(), Stop> {
         let commands = states.find::<CompiledTest>().and_then(|compiled| compiled.0.as_ref().ok());
-        let test_run = TestRun::new(plan, commands)
+        let bytecode = states.find::<Bytecode>().cloned().unwrap_or_default();
+        let test_run = TestRun::new(plan, commands, bytecode)
             .or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
         states.add(test_run);
         Ok(())
@@ -163,6 +171,11 @@ pub fn timed_files(world: &mut World<'_>) -> Vec<String> {
     test_run.environment().timed_files(context.core)
 }
 
+/// Returns the modules that Python has compiled in a standalone test's copy of the project.
+pub fn bytecode(world: &mut World<'_>) -> Bytecode {
+    world.cluster().workspace_bytecode(0)
+}
+
 /// Returns the cases of the user's test with their outcomes, if the run has a test and its runner reported them.
 pub fn cases(world: &World<'_>) -> Option<Vec<TestCase>> {
     world.find_state::<TestRun>()?.cases()
@@ -201,6 +214,9 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     world.cluster().set_phase(&progress);
     let (test_run, context) = world.state_with_context::<TestRun>();
     test_run.prepare_machine(context.core, host, &commands)?;
+    if world.find_state::<OnlyImports>().is_some() {
+        return run_until_first_case(world, host, &commands);
+    }
 
     let has_finished = run_programs(world, host, &commands, config.timeout)?;
     world.flush_partial_lines()?;
@@ -222,6 +238,20 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     world.record_fact(host, verdict);
     // This stops the run if a checker reported a violation.
     world.run_for(Nanos::ZERO)
+}
+
+/// Runs the test's first program until it starts a case, exits, or has had [`IMPORT_TIME_MAX`].
+fn run_until_first_case(world: &mut World<'_>, host: usize, commands: &TestCommands) -> Result<(), Stop> {
+    let Some(part) = commands.parts.first() else { return Ok(()) };
+    let program = start_program(world, host, &part.line)?;
+    let deadline_ns = world.deadline_after(IMPORT_TIME_MAX);
+    while world.now_ns() < deadline_ns
+        && world.cluster().last_case_start_ns() == 0
+        && !world.programs().has_exited(program)
+    {
+        world.run_for(IMPORT_POLL)?;
+    }
+    Ok(())
 }
 
 /// Runs the programs that make up the test, such as one binary per Go package, on the simulated machine `host`. The

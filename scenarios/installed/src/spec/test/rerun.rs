@@ -3,7 +3,7 @@
 use harness::plan::{Field as _, Fields, PlanError, field::quoted};
 
 /// The first line of the table. Reenact always puts the table last.
-const HEADER: &str = "\n\n[rerun]\n";
+pub(super) const HEADER: &str = "\n\n[rerun]\n";
 
 /// The part of a test suite that a plan is about.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -70,6 +70,8 @@ pub struct Shell {
     pub recorded: Variables,
     /// The other environment variables, whose values each run takes from its own environment.
     withheld: Vec<WithheldVariable>,
+    /// Whether the project has so much Python code that its runs share one compilation.
+    pub compiles_python_once: bool,
 }
 
 /// An environment variable of a test whose value the plan does not store, because it might be a secret.
@@ -87,7 +89,7 @@ impl Shell {
     /// Parses the `[shell]` table.
     pub fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let table = spot.fields("the table `shell`")?;
-        table.only(&["directory", "user", "ids", "env", "withheld"])?;
+        table.only(&["directory", "user", "ids", "env", "withheld", "bytecode"])?;
 
         let directory: String = table.required("directory", None)?;
         let user: String = table.required("user", None)?;
@@ -103,6 +105,7 @@ impl Shell {
             ids: read_list(table.spot("ids"), read_id)?,
             recorded: read_variable_table(&table, "env", read_variable)?,
             withheld: read_variable_table(&table, "withheld", WithheldVariable::read)?,
+            compiles_python_once: table.optional("bytecode")?.unwrap_or_default(),
         })
     }
 
@@ -201,7 +204,7 @@ fn read_variable_table<T>(
 
 /// Returns the TOML text of a `[shell]` table that records the user and the environment variables of this process, for
 /// a test whose project is in `directory`.
-pub fn record_environment(directory: &str, is_standalone_test: bool) -> String {
+pub fn record_environment(directory: &str, test: &super::Test) -> String {
     let directory =
         Path::new(directory).canonicalize().or_else(|_| std::path::absolute(directory)).unwrap_or("/".into());
 
@@ -217,15 +220,39 @@ pub fn record_environment(directory: &str, is_standalone_test: bool) -> String {
         quoted(&directory.to_string_lossy()),
         quoted(&user)
     );
+    let runs_python = ["python", "pytest"].iter().any(|name| test.command_line.contains(name));
+    if test.is_standalone && runs_python && has_much_python(&directory) {
+        text += "bytecode = true\n";
+    }
 
     let mut variables: Variables =
-        secrets::process_environment().into_iter().filter(|(name, _)| is_inherited(name, is_standalone_test)).collect();
+        secrets::process_environment().into_iter().filter(|(name, _)| is_inherited(name, test.is_standalone)).collect();
     // List the recorded variables before the withheld ones.
     variables.sort_by_key(|(name, value)| (!may_record(name, value), name.clone()));
     for (name, value) in variables {
         write_variable(&mut text, &name, &value).expect("a String takes every write");
     }
     text
+}
+
+/// Whether compiling a project's Python code in each run costs more than one extra start of its test.
+fn has_much_python(project: &Path) -> bool {
+    const SOURCE_BYTES_MIN: u64 = 32 << 10;
+
+    let mut bytes = 0;
+    let mut directories = vec![project.to_owned()];
+    while let Some(directory) = directories.pop().filter(|_| bytes < SOURCE_BYTES_MIN) {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let is_foreign = name.starts_with('.') || ["target", "node_modules", "site-packages"].contains(&&*name);
+            if name.ends_with(".py") {
+                bytes += entry.metadata().map_or(0, |metadata| metadata.len());
+            } else if !is_foreign && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                directories.push(entry.path());
+            }
+        }
+    }
+    bytes >= SOURCE_BYTES_MIN
 }
 
 /// Whether a test inherits this environment variable from the user's shell.

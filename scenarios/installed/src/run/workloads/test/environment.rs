@@ -12,7 +12,7 @@ use std::{
 };
 
 use harness::{Plan, cli::called::word};
-use machine::{DISK, HERE, Program, Workspace, cluster::HostId, kernel::full::DESCRIPTORS};
+use machine::{Bytecode, DISK, HERE, Program, Workspace, cluster::HostId, kernel::full::DESCRIPTORS};
 
 use crate::{
     run::{
@@ -60,7 +60,12 @@ struct ProjectCopy {
 impl TestEnvironment {
     /// Opens the project on the host, so that it can be copied later. Call this before the machines are created,
     /// because they hide the host's paths. `command_lines` are the shell commands of the test's compiled programs.
-    pub fn open(plan: &Plan<Installed>, config: &test::Test, command_lines: &[&str]) -> io::Result<Self> {
+    pub fn open(
+        plan: &Plan<Installed>,
+        config: &test::Test,
+        command_lines: &[&str],
+        bytecode: Bytecode,
+    ) -> io::Result<Self> {
         let project = Path::new(&plan.setup.directory).canonicalize()?;
         let shell_variables = config.shell.as_ref().map(Shell::variables).unwrap_or_default();
         let values = shell_variables.iter().chain(&config.env).map(|(_, value)| value.as_str());
@@ -87,6 +92,7 @@ impl TestEnvironment {
         shell.mentioned_paths = mentioned_paths;
         shell.user = recorded.user.clone();
         shell.mounts_large_project = kernel::follows_cases(plan);
+        shell.bytecode = bytecode;
         shell.ids = recorded.ids.clone();
         let workspace = Workspace::for_shell(shell, project_files::is_hidden_from_shell_test)?;
         let pending_file_patterns = project_file_patterns(workspace.copied_names());

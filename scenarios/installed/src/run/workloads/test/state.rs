@@ -91,13 +91,17 @@ pub struct TestNotes {
 impl TestRun {
     /// Prepares to run the system file's test. `commands` are its compiled programs, if they are available. Call this
     /// before the machines are created, because it opens the project on the host.
-    pub fn new(plan: &Plan<Installed>, commands: Option<&TestCommands>) -> io::Result<Self> {
+    pub fn new(
+        plan: &Plan<Installed>,
+        commands: Option<&TestCommands>,
+        bytecode: machine::Bytecode,
+    ) -> io::Result<Self> {
         let system = &plan.setup;
         let config = system.test.as_ref().expect("the system file has a test");
         let parts = commands.iter().flat_map(|commands| &commands.parts);
         let command_lines: Vec<&str> = parts.map(|part| part.line.as_str()).collect();
         Ok(Self {
-            environment: TestEnvironment::open(plan, config, &command_lines)?,
+            environment: TestEnvironment::open(plan, config, &command_lines, bytecode)?,
             secrets: Mask::for_system(system),
             programs: Vec::new(),
             results: ResultState::Guessing(RawOutput::default()),
