@@ -96,3 +96,14 @@ fn python_compiles_a_large_project_once_and_never_runs_stale_code() {
     let mut replay = folder.command(&["replay", "target/reenact/faults-5.toml"]);
     expect(Folder::finish(replay.env("REENACT_CACHE_SIZE", "0")), 0, &[Prints("as recorded")]);
 }
+
+#[test]
+fn a_test_can_write_anywhere_in_a_large_project_without_changing_it() {
+    let folder = project("set -e; for d in 0 11; do grep old $d/7; echo new >$d/7; grep new $d/7; rm $d/8; done");
+    for directory in 0..12 {
+        std::fs::create_dir(folder.path(&directory.to_string())).unwrap();
+        (0..200).for_each(|file| folder.write(&format!("{directory}/{file}"), "old"));
+    }
+    expect(test(&folder, "--seeds 1..2", "sh check.sh"), 0, &[]);
+    assert_eq!(std::fs::read_to_string(folder.path("11/7")).unwrap(), "old");
+}

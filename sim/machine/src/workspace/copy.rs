@@ -15,7 +15,7 @@ use std::{
 
 use rustix::{
     fs::{AtFlags, CWD, Timespec, Timestamps, utimensat},
-    mount::{MountFlags, mount_bind_recursive},
+    mount::{MountFlags, mount_bind, mount_bind_recursive},
 };
 
 use super::layers_dir;
@@ -75,6 +75,8 @@ pub struct CopySelection {
     entries: Vec<TopLevelEntry>,
     /// The latest modification time among the files that are copied.
     newest_ns: u64,
+    /// Whether the project has so many files that most of its directories are mounted.
+    is_large: bool,
 }
 
 /// A file or directory at the top level of a project.
@@ -119,10 +121,10 @@ impl Copier {
     /// each one that fits entirely in the remaining budget, except for `target` and tool directories such as `.git`.
     /// All other entries are mounted.
     pub fn select(&self, project: &Path) -> CopySelection {
-        let mut selection = CopySelection { entries: Vec::new(), newest_ns: 0 };
         let mut general_budget = COPY_BUDGET;
         let mut file_budget = TOP_LEVEL_FILE_BUDGET;
         let is_large = self.mounts_large_project && self.count_down(SMALL_PROJECT_ENTRIES_MAX, project).is_none();
+        let mut selection = CopySelection { entries: Vec::new(), newest_ns: 0, is_large };
         if is_large {
             general_budget.files = LARGE_PROJECT_FILES_MAX;
         }
@@ -214,13 +216,18 @@ impl Copier {
         date_ns: Option<u64>,
     ) -> io::Result<FileTimeMapping> {
         self.dates = date_ns.map(|date_ns| FileTimeMapping::new(date_ns, selection.newest_ns));
-        for TopLevelEntry { name, is_copied, .. } in &selection.entries {
+        // A bind mount costs much less than an overlay, so the directories of a large project share one.
+        let shared_overlay = selection.is_large.then(|| overlay_directory(project)).flatten();
+        for TopLevelEntry { name, is_copied, is_directory } in &selection.entries {
             let from = project.join(name);
             let to = destination.join(name);
             if *is_copied {
                 self.copy(&from, &to)?;
             } else if name == TARGET_DIR && from.is_dir() {
                 self.mount_children(&from, &to)?;
+            } else if let Some(overlay) = shared_overlay.as_ref().filter(|_| *is_directory && !from.is_symlink()) {
+                fs::create_dir(&to)?;
+                mount_bind(overlay.join(name), &to)?;
             } else {
                 self.mount(&from, &to)?;
             }
@@ -310,10 +317,16 @@ impl Copier {
 /// Returns a path at which `file` can be written without changing the original, or `None` if that cannot be arranged.
 /// Only a directory can have an overlay, so this mounts one for the file's parent.
 fn overlay_file(file: &Path) -> Option<PathBuf> {
+    Some(overlay_directory(file.parent()?)?.join(file.file_name()?))
+}
+
+/// Mounts a writable overlay of `directory`, and returns its path. Linux refuses that if the directory contains a mount
+/// of the host.
+fn overlay_directory(directory: &Path) -> Option<PathBuf> {
     let layers_dir = layers_dir();
     let mount_point = seal::create_numbered_directory(&layers_dir).ok()?;
-    seal::overlay(file.parent()?, &mount_point, &layers_dir, MountFlags::empty()).ok()?;
-    Some(mount_point.join(file.file_name()?))
+    seal::overlay(directory, &mount_point, &layers_dir, MountFlags::empty()).ok()?;
+    Some(mount_point)
 }
 
 /// Whether `path` is a directory that a tool maintains, such as `.git`, `node_modules`, a virtual environment or a
