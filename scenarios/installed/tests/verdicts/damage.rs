@@ -193,8 +193,9 @@ fn shrink_starts_from_a_cut_with_another_symptom_and_shows_both() {
 #[test]
 fn a_cut_keeps_the_earlier_command_that_created_the_lost_file() {
     let system = format!(
-        "[node.db]\ncommand = '''mkdir d && : >saved && sync; [ -s saved ] && {{ cat d/a.inf || exit 1; }}\n\
-         exec /here/keeper serve log'''\n[admin.other]\ncommand = 'true'\n\
+        "[node.db]\ncommand = '''mkdir d && : >saved && sync; [ -s saved ] && [ ! -e d/a.inf ] && \
+         {{ [ -e other ] && echo fatal late || echo fatal early; exit 1; }}\n\
+         exec /here/keeper serve log'''\n[admin.other]\nlocal = true\ncommand = ': >other; sync .'\n\
          [admin.save]\nlocal = true\ncommand = ': >d/a.inf; echo >saved; sync saved'\n{}",
         crate::folder::CLIENT
     );
@@ -211,15 +212,16 @@ fn a_cut_keeps_the_earlier_command_that_created_the_lost_file() {
     let steps: String = (1..).zip(actions).map(|(step, it)| format!(", {{ after = {step}, do = {it} }}")).collect();
     let folder = Folder::new("").explaining();
     folder.write_plan(&system, &format!("{{ at = '0s', do = 'work', writes = 1 }}{steps}"));
-    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("a plan cut to 6 of the 9 steps fails too")]);
+    let signs = [Prints("(confirmed by experiment)"), Prints("cut to 6 of the 9 steps"), Prints("exit: fatal early")];
+    expect(folder.run(&["replay", "plan.toml"]), 1, &signs);
 }
 
 #[test]
 fn run_keeps_the_whole_plan_beside_its_failing_round() {
     let node = "[node.db]\ncommand = 'mkdir began || exit 1; exec /here/keeper serve log'\n";
     let folder = Folder::new(&format!("{node}{}faults = ['kill', 'restart']", crate::folder::CLIENT));
-    expect(folder.line("run system.toml --seed 1 --out out"), 1, &[]);
-    let [round, whole] = ["out/faults-1.toml", "out/whole-faults-1.toml"].map(|file| {
+    expect(folder.line("run system.toml --seed 6 --out out"), 1, &[]);
+    let [round, whole] = ["out/faults-6.toml", "out/whole-faults-6.toml"].map(|file| {
         expect(folder.run(&["replay", file]), 0, &[Prints("as recorded")]);
         fs::read_to_string(folder.path(file)).unwrap().matches("do = ").count()
     });

@@ -47,7 +47,9 @@ pub struct FileDamage {
     pub has_direct_clue: bool,
     /// Whether a power loss undid changes to a file.
     pub has_lost_data: bool,
-    /// The zero-based index of the admin command that probably created the file which a power loss took away.
+    /// The pattern of the likeliest file, if a power loss took away all of it.
+    pub lost_file: Option<String>,
+    /// The zero-based index of the admin command that probably created that file.
     pub creating_step: Option<usize>,
     /// The zero-based index of the later restart after which the damage first showed.
     pub revealing_step: Option<usize>,
@@ -74,7 +76,7 @@ impl FileDamage {
         let name = self.cause.as_mut().map(|cause| match &mut cause.place {
             Place::File { file: name, .. } | Place::Function { function: name } => name,
         });
-        self.lines.iter_mut().chain(name)
+        self.lines.iter_mut().chain(name).chain(&mut self.lost_file)
     }
 }
 

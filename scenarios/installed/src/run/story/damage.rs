@@ -122,6 +122,7 @@ pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
             is_suspect: is_suspect(damage),
             has_direct_clue: damage.clues.are_direct(),
             has_lost_data: damage.files.iter().any(|file| matches!(file.effect, Effect::Lost(_))),
+            lost_file: damage.files.first().filter(|file| file.is_gone()).map(AffectedFile::pattern),
             creating_step: damage.creating_command(core, &faults),
             revealing_step: damage.revealing_restart(&faults, &warnings, item_suspect).map(|fault| fault.position),
             lines: lines.map(|line| line.format(core.faults_began_ns())).collect(),

@@ -146,9 +146,14 @@ impl AffectedFile {
             Effect::Corrupted(_) => "corruption".to_owned(),
             Effect::StoppedBefore(_) | Effect::StoppedAfter(_) => "interrupted update".to_owned(),
         };
+        Place::File { file: self.pattern(), effect }
+    }
+
+    /// Returns the file's path in a form that is the same in other runs.
+    pub fn pattern(&self) -> String {
         // Different operations may replace the same file, and only their temporary names tell them apart.
         let path = if let Effect::Lost(FileLoss::Rename { from }) = &self.effect { from } else { &self.path };
-        Place::File { file: path_pattern(path), effect }
+        path_pattern(path)
     }
 
     /// Whether the fault certainly changed or withheld data. A mere interruption often does no harm.

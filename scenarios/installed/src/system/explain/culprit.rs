@@ -57,8 +57,17 @@ pub fn find(original: &AnyPlan, result: &RunResult, search: Search, run: RunVari
 
     let unrecorded = Plan { recorded: None, trigger: Vec::new(), ..plan.clone() };
     let results = BTreeMap::from([(unrecorded.to_string(), result.clone())]);
-    let mut experiments =
-        Experiments { original, plan: &plan, result, faults: &faults, run, results, calls: 0, other_symptom: None };
+    let mut experiments = Experiments {
+        original,
+        plan: &plan,
+        result,
+        faults: &faults,
+        run,
+        results,
+        calls: 0,
+        other_symptom: None,
+        same_loss: None,
+    };
     let mut diagnosis = match experiments.test_guesses() {
         Some(diagnosis) => diagnosis,
         None if search == Search::Thorough => experiments.bisect(),
@@ -93,6 +102,8 @@ struct Experiments<'a, 'r> {
     calls: u64,
     /// The first cut that failed in another way, with nothing to show that it is the same bug.
     other_symptom: Option<Diagnosis>,
+    /// The fault of that cut, if it lost the same file as in the original run.
+    same_loss: Option<usize>,
 }
 
 impl<'a> Experiments<'a, '_> {
@@ -173,14 +184,21 @@ impl<'a> Experiments<'a, '_> {
         if (!is_shorter || self.is_command(index)) && extent != Extent::Prefix {
             return None;
         }
+        if self.same_loss == Some(index) && extent != Extent::Prefix {
+            return None;
+        }
         let failed = self.run(&cut.plan, true).filter(|result| result.verdict.class.is_violation())?;
 
         let damage = self.damage(index);
-        let has_same_damage = extent == Extent::Prefix
-            || file_damages(&failed).iter().any(|again| {
+        let is_repeated = |is_alike: fn(&FileDamage, &FileDamage) -> bool| {
+            file_damages(&failed).iter().any(|again| {
                 cut.suspects.iter().any(|(position, _)| *position == again.step)
-                    && damage.is_some_and(|damage| damage.cause == again.cause)
-            });
+                    && damage.is_some_and(|damage| is_alike(damage, again))
+            })
+        };
+        let has_same_loss = is_repeated(|one, other| one.lost_file.is_some() && one.lost_file == other.lost_file);
+        let has_same_damage =
+            extent == Extent::Prefix || has_same_loss || is_repeated(|one, other| one.cause == other.cause);
         let has_direct_clue = damage.is_some_and(|damage| damage.has_direct_clue);
         let is_same_bug = self.fails_alike(&failed) || has_direct_clue;
         // With other timing, the same fault may damage another file, and so hit another bug.
@@ -195,15 +213,12 @@ impl<'a> Experiments<'a, '_> {
             return None;
         }
 
-        let mut diagnosis = Diagnosis { lines: self.describe_cut(index, &cut, &failed, is_shorter), ..<_>::default() };
-        if !super::is_lost_write_search_cheap(failed.verdict.step) || !is_same_bug {
-            diagnosis.lines.extend(self.test_ext4(&cut));
-        }
-        if is_shorter || !self.fails_alike(&failed) {
-            diagnosis.cut = Some(CutPlan { plan: self.original.erase_plan(cut.plan.clone()), result: failed });
-        }
+        // Once the loss is confirmed, a shorter cut with the same loss can stand for the failure.
+        let shorter = self.other_symptom.take_if(|_| is_same_bug && do_files_matter && self.same_loss == Some(index));
+        let mut diagnosis = shorter.unwrap_or_else(|| self.diagnosis_with_cut(index, &cut, failed, is_same_bug));
         if !is_same_bug {
             self.other_symptom = Some(diagnosis);
+            self.same_loss = has_same_loss.then_some(index);
             return None;
         }
 
@@ -219,6 +234,19 @@ impl<'a> Experiments<'a, '_> {
             diagnosis.control = Some(control.verdict);
         }
         Some(diagnosis)
+    }
+
+    /// Returns a diagnosis that has a failing cut and its report lines, but no guilty step yet.
+    fn diagnosis_with_cut(&mut self, index: usize, cut: &Cut, failed: RunResult, is_same_bug: bool) -> Diagnosis {
+        let is_shorter = cut.plan.steps.len() < self.plan.steps.len();
+        let mut diagnosis = Diagnosis { lines: self.describe_cut(index, cut, &failed, is_shorter), ..<_>::default() };
+        if !super::is_lost_write_search_cheap(failed.verdict.step) || !is_same_bug {
+            diagnosis.lines.extend(self.test_ext4(cut));
+        }
+        if is_shorter || !self.fails_alike(&failed) {
+            diagnosis.cut = Some(CutPlan { plan: self.original.erase_plan(cut.plan.clone()), result: failed });
+        }
+        diagnosis
     }
 
     /// Tests whether a crash is harmless if it spares the files. A server that loses data at every restart has one bug,

@@ -66,10 +66,10 @@ pub fn diagnose(
     Ok(())
 }
 
-/// If the failure or a warning names a damaged file, tests that guess. Returns the cut plan if it confirms the cause,
-/// even with another symptom.
+/// If the run points to a damaged or lost file, tests that guess. Returns the cut plan if it confirms the cause, even
+/// with another symptom.
 pub fn confirmed_cut(pool: &Pool, plan: &AnyPlan, result: &RunResult) -> io::Result<Option<CutPlan>> {
-    if !result.likeliest_damage().is_some_and(|damage| damage.has_direct_clue) {
+    if !result.likeliest_damage().is_some_and(|damage| damage.has_direct_clue || damage.creating_step.is_some()) {
         return Ok(None);
     }
     let done = FinishedJob::new(0, result.clone(), String::new());
