@@ -114,13 +114,34 @@ pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     hide_secrets(plan, run_with_controls(plan, options, limit))
 }
 
-/// Runs a variant of a standalone test's plan once, without any control runs.
-pub fn run_experiment(plan: &Plan<Installed>, limit: Option<Duration>) -> RunResult {
+/// Runs a variant of a standalone test's plan once, without any control runs. It has no verdict if it costs far more
+/// than the `original` run.
+pub fn run_experiment(plan: &Plan<Installed>, original: &RunResult, limit: Option<Duration>) -> RunResult {
     let (result, ()) = users::run_as_root_or_user(|as_ordinary_user| {
-        let run = Job::new(plan, Purpose::Test, as_ordinary_user, limit).run_isolated(plan, &RunOptions::default());
+        let job = Job {
+            calls_max: Some(calls_allowed_after(original)),
+            ..Job::new(plan, Purpose::Test, as_ordinary_user, limit)
+        };
+        let run = job.run_isolated(plan, &RunOptions::default());
         (run.unwrap_or_else(|error| CheckedRun::without_verdict(error.check_name(), error.to_string())).result, ())
     });
     hide_secrets(plan, result)
+}
+
+/// Runs some cases of a standalone test, with the result that a replay would have. It has no verdict if it costs far
+/// more than the run of the whole `suite`.
+pub fn run_cases(plan: &Plan<Installed>, suite: &RunResult, limit: Option<Duration>) -> RunResult {
+    hide_secrets(plan, run_checked(plan, &RunOptions::default(), limit, None, Some(calls_allowed_after(suite))).0)
+}
+
+/// Returns the number of system calls that a variant of this run may make. A variant that hangs would otherwise keep its
+/// timers going until the test's timeout.
+fn calls_allowed_after(original: &RunResult) -> u64 {
+    const FACTOR: u64 = 3;
+    // A run that failed early says little about the cost of a pass.
+    const MARGIN: u64 = 100_000;
+
+    original.stats.steps * FACTOR + MARGIN
 }
 
 /// Hides the values of the plan's secret variables in a result.
@@ -146,12 +167,13 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
         std::thread::spawn(move || halted::print_gdb_commands_when_halted(Nanos(stop_at_ns)));
     }
 
-    let (mut result, questions) = run_checked(plan, options, limit, None);
+    let (mut result, questions) = run_checked(plan, options, limit, None, None);
     // The controls must be the same for a plan and for its saved form.
     let plan = &jump_counter::plan_as_run(plan.clone(), used::RunNotes::from_result(&result).counts_all_jumps);
     if let Some(suspect) = questions.sweep_suspect {
-        let run_power_loss =
-            |loss: &sweeps::SweptPowerLoss| run_checked(&loss.to_ordinary_plan(plan), options, limit, Some(loss)).0;
+        let run_power_loss = |loss: &sweeps::SweptPowerLoss| {
+            run_checked(&loss.to_ordinary_plan(plan), options, limit, Some(loss), None).0
+        };
         return sweeps::confirm_suspect(&suspect, run_power_loss);
     }
     // If the host lacks something that the simulation needs, report that instead, because it is the likeliest reason
@@ -163,7 +185,7 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
     }
 
     let run_control = |control: &Plan<Installed>| {
-        let (result, questions) = run_checked(control, &RunOptions::default(), limit, None);
+        let (result, questions) = run_checked(control, &RunOptions::default(), limit, None, None);
         (result, questions.possible_mistake)
     };
     if let Some(possible_mistake) = questions.possible_mistake {
@@ -190,16 +212,21 @@ fn run_checked(
     options: &RunOptions,
     limit: Option<Duration>,
     swept: Option<&sweeps::SweptPowerLoss>,
+    calls_max: Option<u64>,
 ) -> (RunResult, OpenQuestions) {
     users::run_as_root_or_user(|as_ordinary_user| {
-        let new_job =
-            |plan: &_| Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, as_ordinary_user, limit) };
+        let new_job = |plan: &_| Job {
+            swept: swept.cloned(),
+            calls_max,
+            ..Job::new(plan, Purpose::Test, as_ordinary_user, limit)
+        };
         let mut run = run_awaiting_loops(plan, options, new_job);
         if let Some(reseeded) = expected_state::find_reseeded(plan, &run.result, &new_job) {
             let new_reseeded_job = |plan: &_| expected_state::job_with_reseeded(plan, &reseeded, &new_job);
             run = run_awaiting_loops(plan, options, new_reseeded_job);
         }
-        let accepted = flakiness::accepted_timing_assumptions(plan, &run.result, &|plan| run_experiment(plan, limit));
+        let accepted =
+            flakiness::accepted_timing_assumptions(plan, &run.result, &|plan| run_experiment(plan, &run.result, limit));
         if !accepted.is_empty() {
             let new_tolerant_job = |plan: &_| Job { timing_assumptions: accepted.clone(), ..new_job(plan) };
             run = run_awaiting_loops(plan, options, new_tolerant_job);

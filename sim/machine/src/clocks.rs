@@ -43,6 +43,13 @@ impl Cluster {
         self.clock(host).set_drift(drift_ppm, now_ns);
     }
 
+    /// Makes a machine's clocks run `factor` times slower from now on, which stretches all its sleeps and timeouts.
+    #[doc(hidden)]
+    pub fn slow_down_clock(&mut self, host: HostId, factor: u64) {
+        let now_ns = self.now_ns();
+        self.clock(host).slow_down(factor, now_ns);
+    }
+
     /// Returns the kernel model's clock for one machine.
     fn clock(&mut self, host: HostId) -> &mut Clock {
         &mut self.memory.net().clocks[host as usize]

@@ -96,6 +96,8 @@ pub struct Job {
     pub(super) timing_assumptions: Vec<String>,
     /// Set in a control run that looks for an endless loop: the poll of the event loop at which it abandons the plan.
     pub(super) final_poll: Option<u64>,
+    /// Set in an experiment on a test: the number of system calls after which it ends without a verdict.
+    pub(super) calls_max: Option<u64>,
     /// The instructions at which this run stalls no thread, because they access only private memory. An error means
     /// that the recording run that looks for them failed.
     pub(super) private_places: Result<PrivateStallPoints, sharing::RecordingError>,
@@ -129,6 +131,7 @@ impl Job {
             watchdogs: Vec::new(),
             timing_assumptions: Vec::new(),
             final_poll: None,
+            calls_max: None,
             private_places: sharing::private_stall_points(plan, as_ordinary_user, limit),
             bytecode: match purpose {
                 Purpose::Test | Purpose::RecordingPlaces => bytecode::for_plan(plan, as_ordinary_user, limit),
@@ -231,6 +234,7 @@ impl Job {
 
         world.cluster().losses.wanted.clone_from(&options.losses);
         world.cluster().exclude_stall_points(private_places);
+        world.calls_max = self.calls_max;
         world.allow_watchdogs(&self.watchdogs);
         world.computations().stop_at(self.final_poll);
         if self.as_ordinary_user {

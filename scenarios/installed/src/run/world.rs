@@ -71,6 +71,9 @@ use crate::spec::{
 /// The longest simulated time between two polls of the cluster, if nothing requires a shorter interval.
 const IDLE_POLL_INTERVAL: Nanos = Nanos::secs(1);
 
+/// With a slowed clock, a test can sleep for days. The interval then grows to the time so far, divided by this.
+const SLOW_CLOCK_POLL_DIVISOR: u64 = 8;
+
 /// The delay after the first failed attempt in [`World::retry_for`].
 const FIRST_RETRY_DELAY: Nanos = Nanos::millis(250);
 
@@ -117,6 +120,10 @@ pub struct World<'a> {
     pairs: PairCoverage,
     /// The long computations that were cut short by a kill.
     computations: Computations,
+    /// The number of system calls after which an experiment ends without a verdict.
+    pub calls_max: Option<u64>,
+    /// Whether the knob `slow-clock` is in effect.
+    pub has_slow_clock: bool,
     servers: Servers,
     clients: Clients,
     /// The queue of plan steps that take time, such as `admin` and `check`, and the running admin commands.
@@ -166,6 +173,8 @@ impl<'a> World<'a> {
             delays: Delays::new(&mut core),
             sweep: Sweep::new(&core),
             computations: Computations::default(),
+            calls_max: None,
+            has_slow_clock: false,
             logs: Logs::default(),
             faults: Faults::default(),
             clients: Clients::default(),
@@ -202,14 +211,20 @@ impl<'a> World<'a> {
             {
                 return Err(Stop::ObserverDone);
             }
+            if self.calls_max.is_some_and(|calls_max| self.core.stamp().step > calls_max) {
+                return super::core::fail("machine", "the experiment costs far more than the failing run".to_owned());
+            }
             if self.core.now_ns() >= until_ns || is_done(self) {
                 return Ok(());
             }
 
             let session_due_ns = enter::poll(self);
             let next_task_ns = self.core.tasks().next().map_or(until_ns, |(at_ns, _)| at_ns);
-            let poll_interval =
+            let mut poll_interval =
                 if self.needs_frequent_polling() { BACKGROUND_POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
+            if self.has_slow_clock {
+                poll_interval = poll_interval.max(Nanos(self.core.now_ns() / SLOW_CLOCK_POLL_DIVISOR));
+            }
 
             dispatch::subscribe(&mut self.core);
             self.function_entries.watch(&mut self.core);

@@ -17,6 +17,9 @@ pub const DAY: Nanos = Nanos::secs(86_400);
 /// The limit of the knobs that reseed one source of variation.
 pub const SOURCE_SEEDS: u64 = 1_000_000;
 
+/// The largest value of the knob `slow-clock`.
+pub const SLOWDOWN_MAX: u64 = 10_000;
+
 /// The columns of the knob table that `harness` does not know about: whether a knob (a setting in a plan) counts as a
 /// fault, and for which systems random plans should set it.
 pub struct Usage {
@@ -141,6 +144,9 @@ knobs_with_usage! {
         is_fault: false, expected_for: [];
     /// If not 0, the simulated time at which the delays, stalls and slow syncs of such a test stop.
     DELAYS_END "delays-end": Nanos = Nanos::ZERO, Nanos::ZERO => DAY,
+        is_fault: false, expected_for: [];
+    /// How many times longer the sleeps and timeouts of such a test last. Reenact sets it.
+    SLOW_CLOCK "slow-clock": u64 = 1, 1 => SLOWDOWN_MAX,
         is_fault: false, expected_for: [];
     /// Whether such a test times out at `delays-end`, to show where Python's threads are. Reenact sets it.
     PYTHON_LINES "python-lines": bool = false, false => true,

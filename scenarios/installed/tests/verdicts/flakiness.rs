@@ -3,6 +3,7 @@
 use crate::{
     folder::Folder,
     outcome::{
+        Outcome,
         Sign::{Is, Prints},
         expect,
     },
@@ -106,4 +107,63 @@ fn a_test_can_write_anywhere_in_a_large_project_without_changing_it() {
     }
     expect(test(&folder, "--seeds 1..2", "sh check.sh"), 0, &[]);
     assert_eq!(std::fs::read_to_string(folder.path("11/7")).unwrap(), "old");
+}
+
+/// Cases that depend on a port, a second boundary, and a race. In `Slow`, the other thread needs milliseconds to get
+/// into the race's window, but nothing waits for a time.
+const CAUSES: &str = "
+import os, socket, threading, time, unittest
+def together(*jobs):
+    threads = [threading.Thread(target=job) for job in jobs]
+    [thread.start() for thread in threads], [thread.join() for thread in threads]
+def free_port():
+    with socket.create_server(('127.0.0.1', 0)) as server:
+        return server.getsockname()[1]
+class Port(unittest.TestCase):
+    test = lambda self: self.assertEqual(len({free_port() for _ in range(9)}), 9)
+class Second(unittest.TestCase):
+    test = lambda self: self.assertEqual(len({int(time.time()) for _ in range(30)}), 1)
+class Slow(unittest.TestCase):
+    def test(self):
+        for _ in range(5):
+            order = []
+            quick = lambda: (os.listdir('.'), order.append(1))
+            together(quick, lambda: ([os.stat('.') for _ in range(3000)], order.append(2)))
+            self.assertEqual(order, [1, 2])
+";
+
+/// Tests a class of [`CAUSES`] with a seed that breaks it.
+fn study(class: &str, seed: u64) -> (Folder, Outcome) {
+    let folder = with_jobs(class);
+    folder.write("jobs.py", CAUSES);
+    let found = test(&folder, &format!("--seed {seed}"), &format!("/usr/bin/python3 -m unittest jobs.{class}"));
+    (folder, found)
+}
+
+#[test]
+fn a_reused_port_and_a_new_second_are_found_and_named() {
+    for (class, seed, cause) in [("Port", 3, "port"), ("Second", 1, "clock")] {
+        expect(study(class, seed).1, 1, &[Is("/test_cases/0/cause", cause)]);
+    }
+}
+
+#[test]
+fn a_race_that_needs_a_long_delay_has_its_line_and_is_not_tolerated() {
+    let (folder, found) = study("Slow", 2);
+    expect(found, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0]["why"]
+        .as_str()
+        .filter(|why| why.contains("jobs.py:17"))
+        .expect("it names the line");
+    expect(folder.line("run tolerant.toml --seed 2"), 1, &[]);
+}
+
+#[test]
+fn a_huge_message_gives_a_short_report() {
+    let folder = with_jobs("Huge");
+    folder.write(
+        "jobs.py",
+        "import unittest\nclass Huge(unittest.TestCase):\n    test = lambda self: self.fail('a b' * 10**6)",
+    );
+    let (status, text) = folder.run(&["test", "strict.toml", "--seed", "5"]);
+    assert!(status == 1 && text.contains("jobs.Huge.test") && text.len() < 100_000, "{status}, {} bytes", text.len());
 }

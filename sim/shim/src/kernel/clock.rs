@@ -95,6 +95,13 @@ impl Clock {
         self.since_ns = now_ns;
         self.drift_ppm = drift_ppm.clamp(-DRIFT_PPM_MAX, DRIFT_PPM_MAX);
     }
+
+    /// Makes both clocks run `factor` times slower than the simulated time from now on.
+    #[doc(hidden)]
+    pub fn slow_down(&mut self, factor: u64, now_ns: u64) {
+        self.set_drift(0, now_ns);
+        self.drift_ppm = (MILLION as u64 / factor.max(1)).max(1) as i64 - MILLION as i64;
+    }
 }
 
 #[cfg(test)]

@@ -17,15 +17,21 @@ use crate::{
     spec::{Installed, knobs},
 };
 
-/// Finds out what the failure with this fingerprint depends on. `result` is the result of `plan`.
-pub fn diagnose(plan: &Plan<Installed>, result: &RunResult, fingerprint: &str, run_timeout: Duration) -> Diagnosis {
-    let run = |plan: &_| run::run_experiment(plan, Some(run_timeout));
+/// Finds out what the failure with this fingerprint depends on. `result` is the result of `plan`. Also
+/// returns the number of system calls in the experiments.
+pub fn diagnose(
+    plan: &Plan<Installed>,
+    result: &RunResult,
+    fingerprint: &str,
+    run_timeout: Duration,
+) -> (Diagnosis, u64) {
+    let run = |plan: &_| run::run_experiment(plan, result, Some(run_timeout));
     let reruns = Reruns::new(plan, result, &run);
     let (mut diagnosis, shortest) = reruns.diagnose(fingerprint);
     if diagnosis.cause == Cause::Race && diagnosis.why.is_none() && diagnosis.delay > Some(Nanos::ZERO) {
         diagnosis.why = describe_python_lines(&reruns, &shortest, fingerprint);
     }
-    diagnosis
+    (diagnosis, reruns.spent_calls())
 }
 
 /// Says at which lines Python's threads are during the last stall that the failure needs.

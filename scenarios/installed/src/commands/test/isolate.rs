@@ -6,7 +6,7 @@
 use std::{cell::Cell, time::Duration};
 
 use harness::{
-    GenerateOptions, Plan, RunOptions,
+    GenerateOptions, Plan,
     any::AnyPlan,
     cases::{CaseOutcome, has_passed},
     cli::{
@@ -184,8 +184,9 @@ impl Search<'_> {
         if self.failure.is_constant {
             return Diagnosis::new(Cause::Always);
         }
-        self.spend(RUNS_PER_DIAGNOSIS * result.stats.steps);
-        delays::diagnose(plan, result, self.failure.fingerprint, self.run_timeout)
+        let (diagnosis, calls) = delays::diagnose(plan, result, self.failure.fingerprint, self.run_timeout);
+        self.spend(calls);
+        diagnosis
     }
 
     /// Whether the plan's cases have the failure in their order, whatever the seed, and without delays.
@@ -213,7 +214,7 @@ impl Search<'_> {
         if interrupt::happened() {
             return None;
         }
-        let result = run::run_plan(plan, &RunOptions::default(), Some(self.run_timeout));
+        let result = run::run_cases(plan, &self.suite.result, Some(self.run_timeout));
         self.spend(result.stats.steps);
         Some(result)
     }

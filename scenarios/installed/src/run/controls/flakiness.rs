@@ -39,6 +39,9 @@ const CLOCK_SHIFT_NS: u64 = 19_037_371_234_567;
 /// The spare time that a case gets after the delays stop, in addition to its duration without delays.
 const SPARE_TIME: Nanos = Nanos::secs(1);
 
+/// The length that the longest delay has on a slowed clock.
+const SLOW_CLOCK_DELAY: Nanos = Nanos(100_000);
+
 /// The knobs that limit how long a thread is held up.
 const DELAY_KNOBS: [Knob<Nanos>; 3] = [knobs::DELAY, knobs::STALL, knobs::SYNC_TIME];
 
@@ -133,6 +136,11 @@ impl<'a> Reruns<'a> {
         let result = Rc::new((self.run)(plan));
         self.results.borrow_mut().push((plan.clone(), Rc::clone(&result)));
         result
+    }
+
+    /// Returns the number of system calls in all variants so far.
+    pub fn spent_calls(&self) -> u64 {
+        self.results.borrow().iter().skip(1).map(|(_, result)| result.stats.steps).sum()
     }
 
     /// Whether a variant of the plan has the failure with this fingerprint.
@@ -231,6 +239,7 @@ impl Experiment<'_> {
             diagnosis.why = Some("it does not recover when the delays stop and it has time to spare".to_owned());
             return diagnosis;
         }
+        let longest = plan.clone();
         let mut too_short = RACE_DELAY_MAX;
         for _ in 0..self.variants / 2 {
             let limit = Nanos(too_short.0.saturating_mul(self.longest_delay(plan).0).isqrt());
@@ -242,7 +251,23 @@ impl Experiment<'_> {
             }
         }
         let delay = self.longest_delay(plan);
-        delayed(if delay > RACE_DELAY_MAX { Cause::Timing } else { Cause::Race }, delay)
+        let is_race = delay <= RACE_DELAY_MAX || self.fails_with_slow_clock(&longest, undelayed);
+        delayed(if is_race { Cause::Race } else { Cause::Timing }, delay)
+    }
+
+    /// Whether the case still fails if its clock is so slow that the delays break none of its sleeps and timeouts. A
+    /// race needs a long delay if the other thread has much work to do in the meantime.
+    fn fails_with_slow_clock(&self, plan: &TestPlan, undelayed: &TestPlan) -> bool {
+        let longest_ns = DELAY_KNOBS.iter().map(|knob| plan.knobs.get(*knob).0).max().unwrap_or(0);
+        let factor = longest_ns.div_ceil(SLOW_CLOCK_DELAY.0).clamp(1, knobs::SLOWDOWN_MAX);
+        let slowed = |plan: &TestPlan, variant: u64| {
+            let mut plan = reseeded(plan, knobs::THREAD_SEED, variant);
+            plan.knobs.set(knobs::SLOW_CLOCK, factor);
+            plan
+        };
+        // A loop that polls the clock takes much longer, so one run without a pass ends the search.
+        let first_problem = (0..self.variants - 1).map(|variant| slowed(plan, variant)).find(|plan| !self.passes(plan));
+        first_problem.is_some_and(|plan| self.fails(&plan)) && self.passes(&slowed(undelayed, 0))
     }
 
     /// Whether the case still fails if the delays stop so early that it has more time left than it needs in all without

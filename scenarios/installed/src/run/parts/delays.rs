@@ -20,6 +20,8 @@ pub struct Delays {
     count: u64,
     longest_ns: u64,
     total_ns: u64,
+    /// The times at which the Python threads of a standalone test were delayed.
+    pub python_times_ns: Vec<u64>,
 }
 
 impl Delays {
@@ -55,6 +57,9 @@ impl Delays {
             let fact = Fact::Delayed { thread, call, lasting_ns: delay.lasting_ns };
             core.record(delay.host as usize, delay.at_ns, Body::Node(fact));
 
+            if !core.system.has_servers() && ["python", "pytest"].iter().any(|name| delay.thread.starts_with(name)) {
+                self.python_times_ns.push(delay.at_ns);
+            }
             self.count += 1;
             self.longest_ns = self.longest_ns.max(delay.lasting_ns);
             self.total_ns = self.total_ns.saturating_add(delay.lasting_ns);

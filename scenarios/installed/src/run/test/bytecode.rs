@@ -13,9 +13,9 @@ use std::{
 use harness::{Plan, RunOptions};
 use machine::Bytecode;
 
-use super::{compile::invocation_id, sharing::RecordingError};
+use super::sharing::{RecordingError, record_once};
 use crate::{
-    run::{Job, Purpose, cache, script, workloads},
+    run::{Job, Purpose, script, workloads},
     spec::{Installed, SystemFile, kernel, knobs, test},
 };
 
@@ -41,18 +41,11 @@ pub(in crate::run) fn for_plan(
         return Ok(bytecode);
     }
 
-    let record = || {
-        let setup = SystemFile::parse(text, directory).unwrap_or_else(|_| plan.setup.clone());
-        let mut recording = Plan { knobs: plan.default_knobs(), ..Plan::new(&plan.scenario, 0, setup) };
-        recording.knobs.reset(knobs::COUNT_JUMPS.name());
-        let job = Job::new(&recording, Purpose::RecordingBytecode, as_ordinary_user, limit);
-        let (response, bytes) = job.run_with_bytes::<Option<Bytecode>>(&recording, &RunOptions::default())?;
-        response.map(|bytecode| (bytecode, bytes)).ok_or(RecordingError::TimedOut)
-    };
-    let (mut bytecode, bytes) = match invocation_id() {
-        Ok(command) => cache::share(&(command, &key), record)?,
-        Err(_) => record()?,
-    };
+    let setup = SystemFile::parse(text, directory).unwrap_or_else(|_| plan.setup.clone());
+    let mut recording = Plan { knobs: plan.default_knobs(), ..Plan::new(&plan.scenario, 0, setup) };
+    recording.knobs.reset(knobs::COUNT_JUMPS.name());
+    let (mut bytecode, bytes): (Bytecode, _) =
+        record_once(&recording, Purpose::RecordingBytecode, as_ordinary_user, limit)?;
     bytecode.bytes = bytes.into();
     COMPILED.with_borrow_mut(|compiled| compiled.insert(key, bytecode.clone()));
     Ok(bytecode)

@@ -14,10 +14,11 @@ use std::{
 
 use harness::{Plan, RunOptions, plan::Nanos};
 use machine::cluster::PrivateStallPoints;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::compile::invocation_id;
 use crate::{
-    run::{Job, Purpose, RunError, script},
+    run::{Job, Purpose, RunError, cache, script},
     spec::{Installed, knobs},
 };
 
@@ -74,12 +75,28 @@ pub(in crate::run) fn private_stall_points(
     recording.knobs.reset(knobs::COUNT_JUMPS.name());
     recording.knobs.set(knobs::STALL, RECORDING_STALL);
     recording.knobs.set(knobs::TEST_THREADS, RECORDING_TEST_THREADS);
-    let job = Job::new(&recording, Purpose::RecordingPlaces, as_ordinary_user, limit);
-    let response = job.run_isolated::<Option<PrivateStallPoints>>(&recording, &RunOptions::default())?;
-    let points = response.ok_or(RecordingError::TimedOut)?;
+    let (points, _): (PrivateStallPoints, _) =
+        record_once(&recording, Purpose::RecordingPlaces, as_ordinary_user, limit)?;
 
     RECORDED.with_borrow_mut(|recorded| recorded.insert(key, points.clone()));
     Ok(points)
+}
+
+/// Returns the response and the raw bytes of a test's recording run. The processes of a command share one such run.
+pub(super) fn record_once<T: Serialize + DeserializeOwned>(
+    recording: &Plan<Installed>,
+    purpose: Purpose,
+    as_ordinary_user: bool,
+    limit: Option<Duration>,
+) -> Result<(T, Vec<u8>), RecordingError> {
+    let record = || {
+        let job = Job::new(recording, purpose, as_ordinary_user, limit);
+        let (response, bytes) = job.run_with_bytes::<Option<T>>(recording, &RunOptions::default())?;
+        Ok((response.ok_or(RecordingError::TimedOut)?, bytes))
+    };
+    let Ok(command) = invocation_id() else { return record() };
+    let directory = format!("{:?}", std::fs::canonicalize(&recording.setup.directory).ok());
+    cache::share(&(command, purpose, as_ordinary_user, directory, recording.to_string()), record)
 }
 
 /// Runs the test in this isolated process, and returns the instructions that accessed only private memory, so that

@@ -159,7 +159,10 @@ impl Workload for TestWorkload {
 /// Returns the details about the user's test that reports and later commands need, such as its output and its thread
 /// stacks. Returns `None` if the run has no test, or did not get as far as starting it.
 pub fn notes(world: &World<'_>) -> Option<state::TestNotes> {
-    world.find_state::<TestRun>()?.notes()
+    let mut notes = world.find_state::<TestRun>()?.notes()?;
+    notes.python_stalls_ns.extend(&world.delays().python_times_ns);
+    notes.python_stalls_ns.sort_unstable();
+    Some(notes)
 }
 
 /// Returns the names of the project's files whose modification times the user's test has seen, if the run has a test.
@@ -218,7 +221,12 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
         return run_until_first_case(world, host, &commands);
     }
 
-    let has_finished = run_programs(world, host, &commands, config.timeout)?;
+    let slowdown = world.plan().knobs.get(knobs::SLOW_CLOCK);
+    if slowdown > 1 {
+        world.has_slow_clock = true;
+        world.cluster().slow_down_clock(host as HostId, slowdown);
+    }
+    let has_finished = run_programs(world, host, &commands, Nanos(config.timeout.0.saturating_mul(slowdown)))?;
     world.flush_partial_lines()?;
     let (test_run, context) = world.state_with_context::<TestRun>();
     test_run.collect_results(context.core, context.programs, host);
@@ -243,7 +251,8 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
 /// Runs the test's first program until it starts a case, exits, or has had [`IMPORT_TIME_MAX`].
 fn run_until_first_case(world: &mut World<'_>, host: usize, commands: &TestCommands) -> Result<(), Stop> {
     let Some(part) = commands.parts.first() else { return Ok(()) };
-    let program = start_program(world, host, &part.line)?;
+    // Many images set this variable to keep a project clean, but this run writes only to a copy.
+    let program = start_program(world, host, &format!("unset PYTHONDONTWRITEBYTECODE; {}", part.line))?;
     let deadline_ns = world.deadline_after(IMPORT_TIME_MAX);
     while world.now_ns() < deadline_ns
         && world.cluster().last_case_start_ns() == 0

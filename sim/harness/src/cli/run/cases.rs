@@ -50,7 +50,7 @@ const STUDIED_CASES_MAX: usize = 50;
 const STUDIED_CONSTANT_CASES_MAX: usize = 3;
 
 /// The reruns of all cases may make a third as many system calls as the seeds did, but at least this many.
-const RERUN_CALLS_MIN: u64 = 3_000_000;
+const RERUN_CALLS_MIN: u64 = 1_000_000;
 
 /// A failed run of a suite with more system calls than this is not repeated. Only its failing cases are.
 const LONG_SUITE_CALLS: u64 = 100_000;

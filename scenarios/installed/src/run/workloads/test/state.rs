@@ -80,7 +80,7 @@ pub struct TestNotes {
     pub last_case_ns: u64,
     /// The fingerprints of the cases that failed without a crash or a hang, if the runner ran all cases.
     pub failed_cases: Vec<String>,
-    /// The simulated times of the first stalls between Python bytecodes.
+    /// The simulated times of the first stalls between Python bytecodes, and of the delays after Python's calls.
     pub python_stalls_ns: Vec<u64>,
     /// If the test timed out, the distinct lines of the project at which Python's threads were, such as `bank.py:7`.
     pub python_lines: Vec<String>,
