@@ -369,8 +369,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
                 bar.suspend(|| output::print_error(&line));
             }
         }
-        let is_long_suite = is_test && cases::is_long_suite(&failure.done.result);
-        if !is_long_suite
+        if (!is_test || cases::is_worth_suite_control(&failure.done.result))
             && !failure.is_known()
             && first_failures.get(&failure.symptom).is_none_or(|first| number < first.number)
         {

@@ -377,6 +377,14 @@ pub fn is_long_suite(result: &RunResult) -> bool {
     result.verdict.check == TEST_CHECKER && has_several_cases && result.stats.steps > LONG_SUITE_CALLS
 }
 
+/// Whether to run a failed suite without delays as a whole. In a large one, the reruns of its cases say more, and cost
+/// less. A crash can make the failed run itself short.
+pub fn is_worth_suite_control(result: &RunResult) -> bool {
+    const CASES_MAX: usize = 20;
+    let is_large = result.verdict.check == TEST_CHECKER && result.cases.as_ref().is_some_and(|it| it.len() > CASES_MAX);
+    !is_large && !is_long_suite(result)
+}
+
 /// Returns the test failures that `known` does not accept, for a run whose verdict it does not accept.
 pub fn new_failures(FailedRun { plan, done, .. }: &FailedRun) -> impl Iterator<Item = &ReportedFailure> {
     done.result.failures.iter().filter(|failure| {
