@@ -147,9 +147,17 @@ fn is_whole_test_failure(site: &str) -> bool {
 /// latter lets an entry name a file, class or parameterized test that contains the case.
 fn matches_whole_name(pattern: &str, fingerprint: &str) -> bool {
     let is_separator_at = |offset: &usize| {
-        let rest = &fingerprint[*offset..];
-        if fingerprint[..*offset].contains(TITLE_SEPARATOR) {
+        let (start, rest) = fingerprint.split_at(*offset);
+        if start.contains(TITLE_SEPARATOR) {
             return rest.starts_with(TITLE_SEPARATOR);
+        }
+        // The names of Go's subtests, and the titles in a flat report, are free text.
+        let is_flat = !fingerprint.contains("::") && !fingerprint.contains(TITLE_SEPARATOR);
+        if is_flat && start.split_once(".Test").is_some_and(|(_, name)| name.contains('/')) {
+            return rest.starts_with('/');
+        }
+        if is_flat && start.contains(' ') && rest.starts_with('/') {
+            return false;
         }
         cases::SEPARATORS.iter().chain([&PARAMETERS_START]).any(|separator| rest.starts_with(separator))
     };
