@@ -216,7 +216,13 @@ fn a_failure_that_the_seeds_leave_to_a_slow_baseline_still_counts() {
 
 #[test]
 fn a_known_case_covers_its_subtests_but_no_sibling_with_a_longer_name() {
-    for (known, longer, status) in [("a.TestParse/v1", "/x", 0), ("a.TestParse/v1", ".5", 1), ("GET /users", "/7", 1)] {
+    for (known, longer, status) in [
+        ("a.TestParse/v1", "/x", 0),
+        ("a.TestParse/v1", ".5", 1),
+        ("GET /users", "/7", 1),
+        ("passes", ".large", 3),
+        ("Class", ".case", 0),
+    ] {
         let folder = with_cases(&format!("check passes true; check '{known}{longer}' false"));
         folder.write("system.toml", &format!("{TABLE}[run]\nknown = ['test-passes/fails/{known}']"));
         expect(folder.line("run system.toml --seed 5"), status, &[]);

@@ -125,10 +125,10 @@ class Second(unittest.TestCase):
     test = lambda self: self.assertEqual(len({int(time.time()) for _ in range(30)}), 1)
 class Slow(unittest.TestCase):
     def test(self):
-        for _ in range(5):
-            order = []
-            quick = lambda: (os.listdir('.'), order.append(1))
-            together(quick, lambda: ([os.stat('.') for _ in range(3000)], order.append(2)))
+        for _ in range(12):
+            order, began = [], threading.Event()
+            quick = lambda: (began.set(), os.listdir('.'), order.append(1))
+            together(quick, lambda: (began.wait(), [os.stat('.') for _ in range(3000)], order.append(2)))
             self.assertEqual(order, [1, 2])
 ";
 
@@ -150,10 +150,8 @@ fn a_reused_port_and_a_new_second_are_found_and_named() {
 #[test]
 fn a_race_that_needs_a_long_delay_has_its_line_and_is_not_tolerated() {
     let (folder, found) = study("Slow", 2);
-    expect(found, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0]["why"]
-        .as_str()
-        .filter(|why| why.contains("jobs.py:17"))
-        .expect("it names the line");
+    let case = &expect(found, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];
+    assert!(case["why"].to_string().contains("jobs.py:17") && case["delay_ns"].as_u64() > Some(1_000_000), "{case}");
     expect(folder.line("run tolerant.toml --seed 2"), 1, &[]);
 }
 
