@@ -425,7 +425,10 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Fi
             let run_control = || campaign::blame::run_without_faults(&control_pool, plan, verdict, without_checks);
             done.blame = progress::during("running the plan without its faults", run_control)?;
         } else {
-            campaign::diagnosis::diagnose(&control_pool, plan, done, without_checks, Search::Thorough)?;
+            // The bug that a regression test finds again was explained when its plan was saved.
+            let is_old_bug = args.present && regression.is_reproduced_by(verdict);
+            let search = if is_old_bug { Search::Guess } else { Search::Thorough };
+            campaign::diagnosis::diagnose(&control_pool, plan, done, without_checks, search)?;
         }
     }
     if args.timeline {

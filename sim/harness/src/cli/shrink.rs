@@ -54,6 +54,9 @@ const REPORT_TIME_MIN: Duration = Duration::from_secs(20);
 /// an event instead of a fixed time, so that the plan survives changes in timing.
 const ANCHORING_TIME_DIVISOR: u32 = 5;
 
+/// With a system file, the search for lost writes gets one part in this many of the budget, and the page half as much.
+const EXTRAS_TIME_DIVISOR: u32 = 6;
+
 /// The share of its remaining time that `shrink` reserves for choosing and measuring the regression test.
 const MEASURING_TIME_SHARE: f64 = 0.4;
 
@@ -141,14 +144,15 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         unshrunk,
     )?;
     save(&shrunk)?;
-    let experiments = any_failure::experiments(&shrunk.plan, &shrunk.result, Depth::Until(deadline));
+    // The plan and its test are complete, so the rest must not use up a large budget.
+    let extras_budget = args.budget.duration() / if plan.system.needs_system_file { EXTRAS_TIME_DIVISOR } else { 1 };
+    let extras_deadline = deadline.min(Instant::now() + extras_budget.max(REPORT_TIME_MIN));
+    let experiments = any_failure::experiments(&shrunk.plan, &shrunk.result, Depth::Until(extras_deadline));
     if let Some(story) = &mut shrunk.result.story {
         story.experiments.extend_from_slice(&experiments);
         save(&shrunk)?;
     }
-    let page = progress::during("writing the HTML report", || {
-        shrunk.write_page(&shrinker.pool, &out, args.budget.duration())
-    })?;
+    let page = progress::during("writing the HTML report", || shrunk.write_page(&shrinker.pool, &out, extras_budget))?;
 
     let ShrunkPlan { plan: smallest, result, .. } = &shrunk;
     let progress = progress_line(&shrunk, plan.body.steps.len());

@@ -111,7 +111,10 @@ pub fn measure(
     }
 
     if !chosen.other_checks.is_empty() {
-        output::hint("some seeds of the regression test fail in another way; if that is another bug, fix it too");
+        let checks = Vec::from_iter(chosen.other_checks.iter().map(String::as_str)).join("`, `");
+        output::hint(&format!(
+            "some seeds of the regression test violate `{checks}`; if that is another bug, fix it too"
+        ));
     }
     if chosen.test.stronger.is_none() {
         chosen.narrow_needs(plan, failure);
