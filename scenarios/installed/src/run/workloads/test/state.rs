@@ -212,7 +212,7 @@ impl TestRun {
     }
 
     /// Saves the innermost line in the project of each thread in a stack dump from Python. The main thread, which
-    /// comes last, is left out if it only waits in a library, for example for the other threads.
+    /// comes last, is left out if it only waits in a library, unless no other thread is in the project.
     pub fn record_python_lines(&mut self, dump: &str) {
         let Some(project) = self.environment.directory() else { return };
         let project_line = |frame: &str| {
@@ -225,6 +225,9 @@ impl TestRun {
         for (index, thread) in dump.rsplit("\n\n").enumerate() {
             let frames_max = if index == 0 { 1 } else { usize::MAX };
             lines.extend(thread.lines().skip(1).take(frames_max).find_map(project_line));
+        }
+        if lines.is_empty() {
+            lines.extend(dump.lines().find_map(project_line));
         }
         self.notes.python_lines = lines.iter().map(|line| self.secrets.hide(line)).collect();
     }
