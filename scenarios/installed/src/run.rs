@@ -134,8 +134,8 @@ pub fn run_cases(plan: &Plan<Installed>, suite: &RunResult, limit: Option<Durati
     hide_secrets(plan, run_checked(plan, &RunOptions::default(), limit, None, Some(calls_allowed_after(suite))).0)
 }
 
-/// Returns the number of system calls that a variant of this run may make. A variant that hangs would otherwise keep its
-/// timers going until the test's timeout.
+/// Returns the number of system calls that a variant of this run may make. A variant that hangs would otherwise keep
+/// its timers going until the test's timeout.
 fn calls_allowed_after(original: &RunResult) -> u64 {
     const FACTOR: u64 = 3;
     // A run that failed early says little about the cost of a pass.

@@ -234,7 +234,7 @@ impl Job {
 
         world.cluster().losses.wanted.clone_from(&options.losses);
         world.cluster().exclude_stall_points(private_places);
-        world.calls_max = self.calls_max;
+        world.limit_calls(self.calls_max);
         world.allow_watchdogs(&self.watchdogs);
         world.computations().stop_at(self.final_poll);
         if self.as_ordinary_user {

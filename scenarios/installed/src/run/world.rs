@@ -121,9 +121,9 @@ pub struct World<'a> {
     /// The long computations that were cut short by a kill.
     computations: Computations,
     /// The number of system calls after which an experiment ends without a verdict.
-    pub calls_max: Option<u64>,
+    calls_max: Option<u64>,
     /// Whether the knob `slow-clock` is in effect.
-    pub has_slow_clock: bool,
+    has_slow_clock: bool,
     servers: Servers,
     clients: Clients,
     /// The queue of plan steps that take time, such as `admin` and `check`, and the running admin commands.
@@ -237,6 +237,17 @@ impl<'a> World<'a> {
             dispatch::dispatch_all(self)?;
             self.computations.poll(&mut self.core, is_stopping)?;
         }
+    }
+
+    /// Ends the run without a verdict after this many system calls.
+    pub fn limit_calls(&mut self, calls_max: Option<u64>) {
+        self.calls_max = calls_max;
+    }
+
+    /// Makes the clocks of the machine `host` run `factor` times slower.
+    pub fn slow_down_clock(&mut self, host: machine::cluster::HostId, factor: u64) {
+        self.has_slow_clock = true;
+        self.core.cluster.slow_down_clock(host, factor);
     }
 
     /// Returns the part that tracks the long computations that were cut short by a kill.

@@ -20,8 +20,7 @@ pub struct Delays {
     count: u64,
     longest_ns: u64,
     total_ns: u64,
-    /// The times at which the Python threads of a standalone test were delayed.
-    pub python_times_ns: Vec<u64>,
+    python_times_ns: Vec<u64>,
 }
 
 impl Delays {
@@ -47,6 +46,11 @@ impl Delays {
     /// Returns the combined length of the delays of all threads.
     pub fn total_ns(&self) -> u64 {
         self.total_ns
+    }
+
+    /// Returns the times at which the Python threads of a standalone test were delayed.
+    pub fn python_times_ns(&self) -> &[u64] {
+        &self.python_times_ns
     }
 
     /// Records a `delayed` event for each new thread delay that began by `until_ns`, and updates the statistics.

@@ -160,7 +160,7 @@ impl Workload for TestWorkload {
 /// stacks. Returns `None` if the run has no test, or did not get as far as starting it.
 pub fn notes(world: &World<'_>) -> Option<state::TestNotes> {
     let mut notes = world.find_state::<TestRun>()?.notes()?;
-    notes.python_stalls_ns.extend(&world.delays().python_times_ns);
+    notes.python_stalls_ns.extend(world.delays().python_times_ns());
     notes.python_stalls_ns.sort_unstable();
     Some(notes)
 }
@@ -223,8 +223,7 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
 
     let slowdown = world.plan().knobs.get(knobs::SLOW_CLOCK);
     if slowdown > 1 {
-        world.has_slow_clock = true;
-        world.cluster().slow_down_clock(host as HostId, slowdown);
+        world.slow_down_clock(host as HostId, slowdown);
     }
     let has_finished = run_programs(world, host, &commands, Nanos(config.timeout.0.saturating_mul(slowdown)))?;
     world.flush_partial_lines()?;
