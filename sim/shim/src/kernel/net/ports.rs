@@ -68,13 +68,13 @@ impl Net {
     }
 
     /// Binds a socket for the `bind` system call. Linux picks ephemeral ports at random, so it can assign one that the
-    /// program has just closed. If the run reuses ports, that happens four times in five, so a retry still succeeds.
+    /// program has just closed. If the run reuses ports, that happens every other time.
     pub(crate) fn bind_explicitly(&mut self, slot: u32, ip: u128, port: u16) -> bool {
         if port != 0 || self.port_reuse_seed == 0 {
             return self.bind(slot, ip, port);
         }
         let Some(fresh) = self.take_ephemeral_port(slot, ip) else { return false };
-        let wants_reuse = !Random::new(split(self.port_reuse_seed, fresh.into())).one_in(5);
+        let wants_reuse = Random::new(split(self.port_reuse_seed, fresh.into())).one_in(2);
         if !wants_reuse || !self.is_unused(slot, self.last_requested_port) {
             self.last_requested_port = fresh;
         }
