@@ -43,7 +43,7 @@ const fn row(name: &'static str, needs: Needs, find: fn(&View<'_>) -> Vec<Job>, 
     Row { name, needs, limit_ns, find }
 }
 
-/// The deadline of each kind of work. A split, a transfer and a change of members are commands.
+/// `docs/checkers.md` has the same table in words. A split, a transfer and a change of members are commands.
 const TABLE: &[Row] = &[
     row("election", Needs::Majority, find::elections, |it| 20 * it.election + it.asleep + it.copy),
     row("command", Needs::Majority, find::commands, Pace::replication),
@@ -122,4 +122,18 @@ pub fn open_work(context: &CheckContext) -> Vec<Work> {
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_has_each_deadline_with_the_default_knobs() {
+        let (manual, pace) = (include_str!("../../../docs/checkers.md"), Pace::new(&Default::default(), 0));
+        for Row { name, limit_ns, .. } in TABLE {
+            let (start, end) = (format!("| {name} |"), format!("| {} s |", limit_ns(&pace).div_ceil(1_000_000_000)));
+            assert!(manual.lines().any(|line| line.starts_with(&start) && line.ends_with(&end)), "{start} … {end}");
+        }
+    }
 }

@@ -56,7 +56,6 @@ fn peers_on(view: &View<'_>, store: StoreId) -> u64 {
 }
 
 /// A leader notices a hung disk only when it writes.
-/// The deadline is met when the region has a healthy leader.
 pub(super) fn elections(view: &View<'_>) -> Vec<Job> {
     let needs_election = |region: &Region| {
         let nodes = || region.peers.iter().filter_map(|peer| view.node_of(peer));
@@ -70,7 +69,6 @@ pub(super) fn elections(view: &View<'_>) -> Vec<Job> {
     view.regions.values().filter_map(|region| needs_election(region)).collect()
 }
 
-/// The deadline is met when the leader applies an entry.
 pub(super) fn commands(view: &View<'_>) -> Vec<Job> {
     of_leaders(view, |region, leader| {
         let Log { appended, applied, .. } = log(view, leader, region.id);
@@ -78,7 +76,6 @@ pub(super) fn commands(view: &View<'_>) -> Vec<Job> {
     })
 }
 
-/// The deadline is met when the peer applies an entry or a snapshot.
 pub(super) fn lagging_peers(view: &View<'_>) -> Vec<Job> {
     let is_member =
         |store| view.context.jobs().placement.stores.get(&store).is_some_and(|it| it.as_str() != "tombstone");
@@ -101,14 +98,12 @@ pub(super) fn joint_changes(view: &View<'_>) -> Vec<Job> {
     })
 }
 
-/// The deadline is met when the prepared merge is committed or rolled back.
 pub(super) fn merges(view: &View<'_>) -> Vec<Job> {
     let exists = |job: &Job| view.context.processes().replica(job.node, job.region).is_some();
     let all = of_stores(view, |_, jobs| jobs.merges.iter().map(|(region, mark)| (*region, *mark)));
     all.into_iter().filter(exists).collect()
 }
 
-/// The deadline is met when the store destroys the removed peer.
 pub(super) fn stale_peers(view: &View<'_>) -> Vec<Job> {
     of_stores(view, |node, _| {
         let peers = view.context.processes().get(node).into_iter().flat_map(|process| &process.peers);
@@ -117,7 +112,6 @@ pub(super) fn stale_peers(view: &View<'_>) -> Vec<Job> {
     })
 }
 
-/// The deadline is met when the placement driver learns a newer epoch.
 pub(super) fn unreported_regions(view: &View<'_>) -> Vec<Job> {
     of_leaders(view, |region, leader| {
         let own = view.context.processes().replica(leader, region.id)?.region.as_ref()?.epoch;
@@ -134,7 +128,6 @@ fn snapshots(view: &View<'_>, builds: bool) -> Vec<Job> {
     })
 }
 
-/// The deadline is met when the files are complete, or the build fails.
 pub(super) fn snapshot_builds(view: &View<'_>) -> Vec<Job> {
     snapshots(view, true)
 }
@@ -144,30 +137,25 @@ pub(super) fn snapshot_uses(view: &View<'_>) -> Vec<Job> {
     snapshots(view, false)
 }
 
-/// The deadline is met when the region's state in the cache changes.
 pub(super) fn cache_changes(view: &View<'_>) -> Vec<Job> {
     of_stores(view, |_, jobs| jobs.cache.iter().map(|(region, mark)| (*region, *mark)))
 }
 
-/// The deadline is met when a compaction finishes. It applies while level 0 is full.
 pub(super) fn compactions(view: &View<'_>) -> Vec<Job> {
     let limit = view.knobs.get(knobs::ENGINE_LEVEL0_TABLES);
     of_stores(view, |_, jobs| (jobs.level_zero_tables >= limit).then_some((0, jobs.compacted)))
 }
 
-/// The deadline is met when a compaction finishes. It applies while a blob file is mostly garbage.
 pub(super) fn blob_collections(view: &View<'_>) -> Vec<Job> {
     let limit = u64::from(view.knobs.get(knobs::ENGINE_BLOB_GC_RATIO).as_ppm());
     of_stores(view, |_, jobs| (jobs.dead_blob_ppm > limit).then_some((0, jobs.compacted)))
 }
 
-/// The deadline is met when the operator is done or cancelled.
 pub(super) fn operators(view: &View<'_>) -> Vec<Job> {
     of_placement(view, view.context.jobs().placement.operators.iter().map(|(region, mark)| (*region, *mark)))
 }
 
 /// The voters of a store can move only if enough other stores are in service.
-/// The deadline is met when a replica leaves the store.
 pub(super) fn drains(view: &View<'_>) -> Vec<Job> {
     let others = stores(view, "up").filter(|store| !is_tiflash(view, *store)).count() as u64;
     let can_move = others >= view.knobs.get(knobs::PD_REPLICAS) && view.context.jobs().placement.recovery.is_none();
@@ -175,7 +163,6 @@ pub(super) fn drains(view: &View<'_>) -> Vec<Job> {
     of_placement(view, drained.map(|store| (0, peers_on(view, store))).filter(|(_, peers)| *peers > 0))
 }
 
-/// The deadline is met when the empty store becomes a tombstone.
 pub(super) fn empty_stores(view: &View<'_>) -> Vec<Job> {
     let is_calm = || {
         view.context.jobs().placement.recovery.is_none() && view.regions.values().all(|it| view.leader(it).is_some())
@@ -200,12 +187,10 @@ pub(super) fn wrong_progress(view: &View<'_>) -> Vec<Job> {
     of_placement(view, wrong.map(|(table, _)| (0, *table)))
 }
 
-/// The deadline is met when the next stage begins.
 pub(super) fn recovery_stages(view: &View<'_>) -> Vec<Job> {
     of_placement(view, view.context.jobs().placement.recovery.map(|mark| (0, mark)))
 }
 
-/// The deadline is met when the store serves requests, or exits.
 pub(super) fn starts(view: &View<'_>) -> Vec<Job> {
     let is_store = |node| ["store-", "tiflash-"].iter().any(|kind| view.context.node_name(node).starts_with(kind));
     let stores = view.context.jobs().processes.iter().filter(|(node, _)| is_store(**node));
