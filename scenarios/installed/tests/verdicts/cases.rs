@@ -206,15 +206,6 @@ fn shuffling_finds_the_earlier_case_and_removing_the_failing_one_is_no_fix() {
 }
 
 #[test]
-fn a_failure_that_the_seeds_leave_to_a_slow_baseline_still_counts() {
-    for (check, status, cause) in [("false", 1, "always"), (SIMULATED, 3, "only-simulated")] {
-        let folder = with_cases(&format!("{SIMULATED} || sleep 30; check sound true; check broken '{check}'"));
-        let found = test(&folder, "--seeds 1..2 --results -", "sh check.sh");
-        assert!(expect(found, status, &[Is("/test_cases/0/cause", cause)]).runs.is_empty());
-    }
-}
-
-#[test]
 fn a_known_case_covers_its_subtests_but_no_sibling_with_a_longer_name() {
     for (known, longer, status) in [
         ("a.TestParse/v1", "/x", 0),

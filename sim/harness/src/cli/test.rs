@@ -177,7 +177,7 @@ pub(super) struct TestConclusion {
     pub unchecked_cases: u64,
     /// Whether a test case failed only in the run without the simulation.
     pub fails_in_baseline: bool,
-    /// Whether a test case failed in the simulated baseline runs, and the seeds may not show that.
+    /// Whether a test case failed in some, but not all, of the simulated baseline runs that precede the seeds.
     pub fails_before_seeds: bool,
 }
 
@@ -239,9 +239,6 @@ impl TestConclusion {
             }
             Some(Always::CanPass) => {
                 format!("the test is flaky: it fails with {every_seed}, but passes in a run without delays")
-            }
-            Some(Always::Fails) if count == 0 => {
-                format!("the test fails without delays, and without the simulation; the rest passes with {passed}")
             }
             Some(Always::Fails) => {
                 format!("the test fails with {every_seed}, without delays, and without the simulation")

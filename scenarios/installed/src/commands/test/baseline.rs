@@ -5,11 +5,10 @@
 //! the simulation than about the test. The seeds then ignore that failure, so that it cannot hide others, and the
 //! command gives no verdict for the case.
 
-mod native;
-
 use std::{
     cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
+    io,
     sync::Arc,
     time::Duration,
 };
@@ -19,24 +18,24 @@ use harness::{
     any::AnyPlan,
     cases::{CaseOutcome, TEST_CHECKER, TestCase},
     cli::{
+        input::Refused,
         interrupt,
         output::counted,
         test::{Always, Baseline, Cause, Finding},
     },
     failure::ReportedFailure,
-    plan::Nanos,
+    plan::{Nanos, field::quote},
     result::RunResult,
     system::{KnownEntry, may_accept},
     verdict::Class,
 };
 
-use self::native::NativeRun;
 use super::causes;
 use crate::{
     check::NO_CASE_RAN,
     log_tail::cases_run,
-    run::{self, used::RunNotes, without_faults},
-    runners::{Selector, clean_output_line},
+    run::{self, test::baseline::NativeTest, used::RunNotes, without_faults},
+    runners::{ResultsError, Selector, TestReport, clean_output_line},
     search::Planner,
     spec::{
         Installed, SystemFile, knobs,
@@ -69,8 +68,15 @@ const THREAD_COUNTS: [u64; 3] = [2, 4, 1];
 /// the thread schedule, but is too short to trigger a test's timeouts. The first such run has no stalls at all.
 const SHORT_STALL: Nanos = Nanos(100_000);
 
-/// The seeds do not wait for the native run of a test that takes this much simulated time.
-const SLOW_TEST_TIME: Nanos = Nanos::secs(20);
+/// The slack in the native run's timeout, which is added to twice the duration of the simulated run.
+const NATIVE_TIMEOUT_MARGIN: Duration = Duration::from_secs(30);
+
+/// When choosing the native run's timeout, assume that the simulated test hung if it printed something and ran for
+/// longer than this. The value is just under the ten minutes after which Go aborts a test.
+const ASSUMED_HANG_AFTER: Nanos = Nanos::secs(590);
+
+/// If the simulated test hung, at most this much of its simulated time counts towards the native run's timeout.
+const HUNG_TEST_TIME_MAX: Nanos = Nanos::secs(30);
 
 /// The number of lines that are kept at each end of a failing case's output. The middle is cut out.
 const OUTPUT_LINES_PER_END: usize = 6;
@@ -82,7 +88,7 @@ pub struct Comparison {
     pub baseline: Baseline,
     /// The fingerprints of the failures that Reenact itself causes, through its simulation or its isolation from the
     /// host. The seeds ignore them.
-    pub differences: Vec<String>,
+    differences: Vec<String>,
     /// For each undelayed run that produced a verdict, the fingerprints of its failures.
     undelayed_failures: Vec<Vec<String>>,
     /// The error message if the native run produced no result.
@@ -96,6 +102,31 @@ type CaseKey = Option<String>;
 pub struct UndelayedRun {
     plan: Plan<Installed>,
     result: RunResult,
+}
+
+/// The results of running the test natively: on the real kernel, but still isolated from the host's files and servers.
+struct NativeRun {
+    /// The environment in which the test ran. It can run further commands, such as doctests.
+    sandbox: NativeTest,
+    /// The cases and failures that the test runner reported, with secrets masked.
+    report: TestReport,
+    /// Whether all of the test's programs exited with status 0.
+    has_succeeded: bool,
+    /// The outcome of each case in `report`, by name.
+    outcomes: BTreeMap<String, CaseOutcome>,
+    /// The masked fingerprints of the failures that `known` accepts by their real names.
+    known: BTreeSet<String>,
+}
+
+/// The reason why the native run of a test produced no result.
+#[derive(Debug, thiserror::Error)]
+enum NativeRunError {
+    /// The test could not be set up or started.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The test ran, but its results cannot be trusted, for example because its report is malformed.
+    #[error(transparent)]
+    Results(ResultsError),
 }
 
 /// Runs the system file's test natively, and compares its cases with those of the `first` simulated run, which took
@@ -218,29 +249,6 @@ impl UndelayedRun {
         self.result.verdict.class == Class::Pass
     }
 
-    /// If the native run will be slow, and this run only had ordinary failures of some cases, returns their findings.
-    /// The seeds can then leave those cases to the comparison, instead of waiting for it.
-    pub fn deferrable_failures(&self) -> Option<Vec<Finding>> {
-        let failures = &self.result.failures;
-        let ordinary = RunNotes::from_result(&self.result).test?.failed_cases;
-        if self.result.stats.simulated_ns < SLOW_TEST_TIME.0
-            || failures.is_empty()
-            || failures.len() != ordinary.len()
-            || self.cases().iter().all(|case| case.outcome != CaseOutcome::Passed)
-            || failures.iter().any(|failure| may_accept(&self.plan.setup.known, &failure.fingerprint))
-        {
-            return None;
-        }
-        let reproduction = self.to_reproduction();
-        let to_finding = |failure| {
-            let mut finding = Finding::from_failure(failure, Cause::Inconclusive);
-            finding.output = failure.quoted.lines().map(clean_output_line).collect();
-            finding.run = Some(Arc::clone(&reproduction));
-            finding
-        };
-        Some(failures.iter().map(to_finding).collect())
-    }
-
     /// Whether only some cases ran. They may fail merely because the others are missing.
     fn is_partial(&self) -> bool {
         self.plan.setup.test.as_ref().is_some_and(|test| !test.rerun.cases.is_empty())
@@ -299,6 +307,53 @@ impl UndelayedRun {
     fn to_reproduction(&self) -> Arc<(AnyPlan, RunResult)> {
         Arc::new((AnyPlan::from_typed(&self.plan), self.result.clone()))
     }
+}
+
+impl NativeRun {
+    /// Runs the test natively. Its timeout is derived from the `first` simulated run, which took `first_wall_time`.
+    fn run(first: &UndelayedRun, test: &Test, first_wall_time: Duration) -> Result<Self, NativeRunError> {
+        let timeout = native_timeout(first, test, first_wall_time);
+        let sandbox = NativeTest::new(&first.plan.setup, test, timeout)?;
+        let (mut report, has_succeeded) = sandbox.run_and_report()?;
+        let mask = Mask::for_system(&first.plan.setup);
+        let fingerprints = report.failures.iter().map(|failure| failure.fingerprint());
+        let known = fingerprints.filter(|unmasked| may_accept(&first.plan.setup.known, unmasked));
+        let known = known.map(|unmasked| mask.hide(&unmasked)).collect();
+        report.hide_secrets(&mask);
+        if let Some(problem) = report.problem.take() {
+            return Err(NativeRunError::Results(problem));
+        }
+
+        let outcomes = report.cases.iter().flatten().map(|case| (case.name.clone(), case.outcome)).collect();
+        Ok(Self { sandbox, report, has_succeeded, outcomes, known })
+    }
+
+    /// Whether this case failed in the native run.
+    fn has_failure(&self, case: &CaseKey) -> bool {
+        self.report.failures.iter().any(|failure| failure.case == *case)
+    }
+
+    /// Whether some failure may have stopped the native run before it reached this case, so that there is no result to
+    /// compare. For `None`, the test as a whole, any failure counts.
+    fn may_have_stopped_before(&self, case: &CaseKey) -> bool {
+        !self.report.failures.is_empty() && case.as_ref().is_none_or(|name| !self.outcomes.contains_key(name))
+    }
+}
+
+/// Returns the wall-clock limit for the native run. It allows for twice the wall-clock time of the `first` simulated
+/// run, and also for twice its simulated time, because sleeps take real time outside the simulation.
+///
+/// If the simulated test hung, only the time until its last output counts.
+fn native_timeout(first: &UndelayedRun, test: &Test, first_wall_time: Duration) -> Duration {
+    let notes = RunNotes::from_result(&first.result).test.unwrap_or_default();
+    let simulated_ns = first.result.stats.simulated_ns;
+    let has_hung = notes.hang.is_some() || (simulated_ns > ASSUMED_HANG_AFTER.0 && notes.printed_ns > 0);
+    let progress_ns = notes.printed_ns.clamp(notes.last_case_ns, notes.last_case_ns + HUNG_TEST_TIME_MAX.0);
+    let simulated = Nanos(if has_hung { progress_ns } else { simulated_ns });
+
+    let waiting_time = 2 * simulated.duration() + NATIVE_TIMEOUT_MARGIN;
+    let waiting_time_max = simulated.duration() + test.timeout.duration() + Duration::from_secs(1);
+    2 * first_wall_time + waiting_time.min(waiting_time_max)
 }
 
 impl Comparison {
@@ -498,15 +553,22 @@ impl Comparison {
         self.native_error.clone().map(Always::Unknown)
     }
 
-    /// Adds the failures that the seeds left to this comparison, unless it already has a finding for them.
-    pub fn add_deferred(&mut self, deferred: Vec<Finding>) {
-        let listed: BTreeSet<String> = self.baseline.findings.iter().map(|it| it.fingerprint.clone()).collect();
-        for mut finding in deferred.into_iter().filter(|finding| !listed.contains(&finding.fingerprint)) {
-            if self.baseline.always_failing.contains(&finding.fingerprint) {
-                finding.cause = Cause::Always;
-            }
-            self.add_finding(finding, &[]);
+    /// Returns `system` with a `[baseline]` table that lists the failures caused by Reenact itself, so that the seeds
+    /// ignore them. If there are none, the file is unchanged.
+    pub fn system_ignoring_differences(&self, system: &SystemFile) -> Result<SystemFile, Refused> {
+        if self.differences.is_empty() {
+            return Ok(system.clone());
         }
+
+        let fingerprints: BTreeSet<&String> = self.differences.iter().collect();
+        let mut text = format!("{}\n\n[baseline]\ndifferences = [\n", system.text.trim_end());
+        for fingerprint in fingerprints {
+            text += "  ";
+            quote(fingerprint, &mut text);
+            text += ",\n";
+        }
+        text += "]\n";
+        SystemFile::parse(&text, &system.directory).map_err(|error| Refused(error.problem.to_string()))
     }
 }
 

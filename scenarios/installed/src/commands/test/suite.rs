@@ -1,7 +1,6 @@
 //! Gives the harness the baseline and the experiments for a test suite. A slow baseline continues next to the seeds.
 
 use std::{
-    collections::BTreeSet,
     sync::{LazyLock, mpsc},
     thread,
     time::{Duration, Instant},
@@ -15,7 +14,6 @@ use harness::{
         output::progress,
         test::{Always, Baseline, CaseFailure, CaseStudy, Experiments},
     },
-    plan::field::quote,
     result::RunResult,
 };
 
@@ -32,8 +30,8 @@ const HEAD_START: Duration = Duration::from_secs(10);
 pub struct Suite {
     /// The first use waits for the thread that compares the test with a native run.
     comparison: LazyLock<Comparison, Box<dyn FnOnce() -> Comparison + Send>>,
-    /// The fingerprints that the seeds ignore, or `None` if they must wait for the comparison to say which.
-    ignored: Option<Vec<String>>,
+    /// Whether the first simulated run passed. Otherwise, only the comparison can say which failures the seeds ignore.
+    has_passed_first: bool,
     /// The cases of the first simulated run.
     first_cases: Vec<TestCase>,
     run_timeout: Duration,
@@ -44,15 +42,13 @@ impl Suite {
     pub fn start(system: &SystemFile, run_timeout: Duration, is_quiet: bool) -> Self {
         let started = Instant::now();
         let first = UndelayedRun::run(system, 0, run_timeout);
-        let deferred = if first.has_passed() { Some(Vec::new()) } else { first.deferrable_failures() };
-        let ignored = deferred.as_ref().map(|findings| findings.iter().map(|it| it.fingerprint.clone()).collect());
+        let has_passed_first = first.has_passed();
         let first_cases = first.cases().to_vec();
 
         let system = system.clone();
         let (running, ended) = mpsc::channel::<()>();
         let comparing = thread::spawn(move || {
-            let mut comparison = baseline::compare(&system, first, started.elapsed(), run_timeout);
-            comparison.add_deferred(deferred.unwrap_or_default());
+            let comparison = baseline::compare(&system, first, started.elapsed(), run_timeout);
             if !is_quiet {
                 comparison.baseline.announce();
             }
@@ -65,12 +61,12 @@ impl Suite {
             let joined = progress::during("waiting for the run without the simulation", || comparing.join());
             joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         };
-        Self { comparison: LazyLock::new(Box::new(join)), ignored, first_cases, run_timeout }
+        Self { comparison: LazyLock::new(Box::new(join)), has_passed_first, first_cases, run_timeout }
     }
 
-    /// Returns the system file for the seeds, which ignore the failures that the comparison reports.
+    /// Returns the system file for the seeds, which ignore the failures that Reenact itself causes.
     pub fn system_for_seeds(&self, system: &SystemFile) -> Result<SystemFile, Refused> {
-        ignoring(system, self.ignored.as_ref().unwrap_or_else(|| &self.comparison.differences))
+        if self.has_passed_first { Ok(system.clone()) } else { self.comparison.system_ignoring_differences(system) }
     }
 }
 
@@ -80,7 +76,7 @@ impl Experiments for Suite {
     }
 
     fn skips_seeds(&self) -> bool {
-        self.ignored.is_none() && self.baseline().reason_to_skip_seeds.is_some()
+        !self.has_passed_first && self.baseline().reason_to_skip_seeds.is_some()
     }
 
     fn diagnose_constant_failure(&self, _: &AnyPlan, _: &RunResult) -> Option<Always> {
@@ -91,21 +87,4 @@ impl Experiments for Suite {
         let passes_in_order = failure.case.is_some_and(|case| has_passed(&self.first_cases, case));
         isolate::study(failure, passes_in_order, self.run_timeout)
     }
-}
-
-/// Returns `system` with a `[baseline]` table that lists the failures that the seeds ignore, if there are any.
-fn ignoring(system: &SystemFile, fingerprints: &[String]) -> Result<SystemFile, Refused> {
-    if fingerprints.is_empty() {
-        return Ok(system.clone());
-    }
-
-    let fingerprints: BTreeSet<&String> = fingerprints.iter().collect();
-    let mut text = format!("{}\n\n[baseline]\ndifferences = [\n", system.text.trim_end());
-    for fingerprint in fingerprints {
-        text += "  ";
-        quote(fingerprint, &mut text);
-        text += ",\n";
-    }
-    text += "]\n";
-    SystemFile::parse(&text, &system.directory).map_err(|error| Refused(error.problem.to_string()))
 }

@@ -98,7 +98,7 @@ impl Summary {
             exit::VIOLATION
         } else if test.as_ref().is_some_and(TestConclusion::has_no_verdict) {
             exit::VOID
-        } else if matches!(kind, RunKind::StandaloneTest(experiments) if experiments.baseline().has_real_failure()) {
+        } else if matches!(kind, RunKind::StandaloneTest(experiments) if experiments.baseline().has_race()) {
             exit::VIOLATION
         } else {
             assessment.status
@@ -159,7 +159,7 @@ fn conclude_test(
         is_interrupted,
         unchecked_cases: failing_cases.count(&[Cause::OnlySimulated, Cause::Isolation]),
         fails_in_baseline: failing_cases.count(&[Cause::OnlyBaseline]) > 0,
-        fails_before_seeds: experiments.baseline().has_real_failure(),
+        fails_before_seeds: experiments.baseline().has_race(),
     };
     (Some(conclusion), failing_cases)
 }

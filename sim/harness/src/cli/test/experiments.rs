@@ -160,16 +160,15 @@ impl Baseline {
             let place = match finding.cause {
                 Cause::OnlyBaseline => "without the simulation",
                 Cause::OnlySimulated | Cause::Isolation => "only under Reenact",
-                Cause::Always => "in every run",
                 _ => "in some runs without delays",
             };
             output::print_error(&format!("{place}: {}", inline(&finding.what)));
         }
     }
 
-    /// Whether a test case failed in a simulated run that precedes the seeds, and the simulation is not to blame.
-    pub(crate) fn has_real_failure(&self) -> bool {
-        self.findings.iter().any(|finding| matches!(finding.cause, Cause::Race | Cause::Always | Cause::Inconclusive))
+    /// Whether a test case failed in some of the simulated runs that precede the seeds, and passed in others.
+    pub(crate) fn has_race(&self) -> bool {
+        self.findings.iter().any(|finding| finding.cause == Cause::Race)
     }
 }
 
