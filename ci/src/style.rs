@@ -16,16 +16,15 @@ const VAGUE_OPENINGS: [&str; 9] =
 const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", "type", "types", "misc"];
 
 /// The files that may have global state: programs, and code that changes the whole process, such as
-/// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs`,
-/// `bytecode.rs` and `sharing.rs` keep results that are the same whichever run has made them.
-const GLOBAL_STATE: [&str; 17] = [
+/// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` and
+/// `sharing.rs` keep results that are the same whichever run has made them.
+const GLOBAL_STATE: [&str; 16] = [
     "sim/src/allocator.rs",
     "sim/src/fork.rs",
     "failpoints/src/mutation.rs",
     "failpoints/src/watch.rs",
     "scenarios/src/forks.rs",
     "scenarios/installed/src/run/once.rs",
-    "scenarios/installed/src/run/test/bytecode.rs",
     "scenarios/installed/src/run/test/sharing.rs",
     "ci/",
     "sim/harness/src/cli/activity.rs",

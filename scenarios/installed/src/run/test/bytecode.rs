@@ -4,11 +4,7 @@
 //! Instead, a recording run with a fixed seed goes as far as the first case, and all other runs get the files that it
 //! wrote. A replay repeats that recording, so it gets the same files.
 
-use std::{
-    cell::RefCell,
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use harness::{Plan, RunOptions};
 use machine::Bytecode;
@@ -18,11 +14,6 @@ use crate::{
     run::{Job, Purpose, script, workloads},
     spec::{Installed, SystemFile, kernel, knobs, test},
 };
-
-thread_local! {
-    /// The modules of each test that this thread has run, by the system file's directory and text.
-    static COMPILED: RefCell<BTreeMap<(String, String), Bytecode>> = RefCell::default();
-}
 
 /// Returns the compiled modules with which a run of `plan` starts. After an error, that run must end without a verdict,
 /// because it would not be repeatable.
@@ -36,18 +27,12 @@ pub(in crate::run) fn for_plan(
     }
     let directory = &plan.setup.directory;
     let text = test::without_result_tables(&plan.setup.text);
-    let key = (directory.clone(), text.to_owned());
-    if let Some(bytecode) = COMPILED.with_borrow(|compiled| compiled.get(&key).cloned()) {
-        return Ok(bytecode);
-    }
-
     let setup = SystemFile::parse(text, directory).unwrap_or_else(|_| plan.setup.clone());
     let mut recording = Plan { knobs: plan.default_knobs(), ..Plan::new(&plan.scenario, 0, setup) };
     recording.knobs.reset(knobs::COUNT_JUMPS.name());
     let (mut bytecode, bytes): (Bytecode, _) =
         record_once(&recording, Purpose::RecordingBytecode, as_ordinary_user, limit)?;
     bytecode.bytes = bytes.into();
-    COMPILED.with_borrow_mut(|compiled| compiled.insert(key, bytecode.clone()));
     Ok(bytecode)
 }
 
