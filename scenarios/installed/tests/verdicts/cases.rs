@@ -219,3 +219,10 @@ fn a_known_case_covers_its_subtests_but_no_sibling_with_a_longer_name() {
         expect(folder.line("run system.toml --seed 5"), status, &[]);
     }
 }
+
+#[test]
+fn an_ambiguous_known_entry_hides_no_new_failure() {
+    let folder = with_cases("check parse true; check parse.large false; check other false");
+    folder.write("system.toml", &format!("{TABLE}[run]\nknown = ['test-passes/fails/parse']"));
+    expect(folder.line("run system.toml --seed 5"), 1, &[Subject("other")]);
+}

@@ -255,7 +255,7 @@ impl TestRun {
             config.baseline_differences.iter().any(|pattern| wildcard::matches(pattern, &failure.fingerprint()))
         };
         failures.retain(|failure| !is_caused_by_simulation(failure));
-        // The runners with a selector have real classes, which can fail in a fixture.
+        // With Go, Rust and Python runners, the part before a dot really is a package, module or class.
         let has_free_names = runners::Selector::for_test(config).is_none() && !config.has_old_known_rules;
         if has_free_names && let Some((entry, other)) = self.ambiguous_entry(&failures, known) {
             let problem = format!("`{entry}` in `known` would also hide the failure of another case");
@@ -287,6 +287,10 @@ impl TestRun {
     /// Entries take a dot for the end of a class name, but ctest and reports also allow it within a name.
     fn ambiguous_entry(&self, failures: &[TestFailure], known: &[KnownEntry]) -> Option<(String, String)> {
         let ResultState::Collected { report, .. } = &self.results else { return None };
+        // A new failure must stay the verdict.
+        if failures.iter().any(|failure| !may_accept(known, &failure.fingerprint())) {
+            return None;
+        }
         failures.iter().find_map(|failure| {
             let fingerprint = failure.fingerprint();
             let accepts = |entry: &&KnownEntry| may_accept(std::slice::from_ref(*entry), &fingerprint);
