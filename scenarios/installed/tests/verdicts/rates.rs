@@ -45,7 +45,8 @@ fn a_rate_sets_the_seeds_and_replaces_the_old_build_until_the_plan_is_edited() {
     expect(folder.line("confirm kept.toml"), 1, &[Is("/answer", "not-fixed")]);
     folder.write("recover", "");
     expect(folder.line(REPLAY), 0, &[Passed(5), Is(IS_WEAK, "false")]);
-    // Only a test that is not cheap stops early.
+    // Only an expensive test stops early.
+    expect(folder.line("confirm kept.toml"), 0, &[Is("/sightings/passes", "200")]);
     folder.write("recover", "dd if=/dev/zero of=/dev/null bs=1 count=8000");
     expect(folder.line("confirm kept.toml"), 0, &[Is("/sightings", r#"{"failures": 10, "seeds": 10, "passes": 20}"#)]);
     folder.write("recover", "");
