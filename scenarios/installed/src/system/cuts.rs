@@ -29,7 +29,7 @@ const BARE_WORK_TIME: Nanos = Nanos::secs(15);
 /// The number of writes between a command and the power loss that undoes its work, so that the server relies on it.
 const WRITES_AFTER_COMMAND: u64 = 16;
 
-/// A power loss spares an unsynced file about every other time, so such a cut tries this many.
+/// A power loss spares an unsynced file about every other time, so a cut tries this many values of `draw`.
 const LOSS_DRAWS: u64 = 4;
 
 /// The time that a server gets to write out its own buffers, so that a power loss takes away only unsynced data.

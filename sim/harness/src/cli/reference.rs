@@ -21,9 +21,6 @@ use crate::{
 /// An option that this many commands describe in the same words is listed once, under "Shared options".
 const SHARING_COMMANDS_MIN: usize = 3;
 
-/// The system whose steps are listed without their fields, which would fill a fifth of the page. `list` prints them.
-const SUMMARISED_SYSTEM: &str = "store";
-
 /// Runs the `reference` command: prints the Markdown reference for the clap definition `program` and for the lists of
 /// `systems`.
 pub fn reference(systems: Systems, program: Command) -> u8 {
@@ -61,17 +58,8 @@ fn append_list(system: &'static AnySystem, list: &str, title: &str, text: &mut S
     let Some(entries) = list::entries(system, list) else { return };
     let suffix = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
     text.push_str(&format!("\n## {title}{suffix}\n\n"));
-    if system.name == SUMMARISED_SYSTEM {
-        text.push_str(&format!("`list {list} --matching NAME` prints the fields of each, with their defaults.\n\n"));
-        text.push_str("| name | meaning | example |\n|---|---|---|\n");
-        for entry in &entries {
-            let cells = [format!("`{}`", entry.name), entry.doc.clone(), format!("`{}`", entry.line)];
-            text.push_str(&markdown_row(&cells));
-        }
-    } else {
-        text.push_str("| name | meaning | details | example |\n|---|---|---|---|\n");
-        text.extend(entries.iter().map(entry_row));
-    }
+    text.push_str("| name | meaning | details | example |\n|---|---|---|---|\n");
+    text.extend(entries.iter().map(entry_row));
 }
 
 /// Returns the sorted table rows of the options that at least [`SHARING_COMMANDS_MIN`] top-level commands share.
