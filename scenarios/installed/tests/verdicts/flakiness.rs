@@ -125,10 +125,10 @@ class Second(unittest.TestCase):
     test = lambda self: self.assertEqual(len({int(time.time()) for _ in range(30)}), 1)
 class Slow(unittest.TestCase):
     def test(self):
-        for _ in range(12):
+        for _ in range(5):
             order, began = [], threading.Event()
             quick = lambda: (began.set(), os.listdir('.'), order.append(1))
-            together(quick, lambda: (began.wait(), [os.stat('.') for _ in range(3000)], order.append(2)))
+            together(quick, lambda: (began.wait(), [os.stat('.') for _ in range(15000)], order.append(2)))
             self.assertEqual(order, [1, 2])
 ";
 
