@@ -123,6 +123,11 @@ pub fn tests_admin_commands(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL
 }
 
+/// Whether a workload checks the other replicas if the one that a procedure must keep is empty.
+pub fn checks_empty_replicas(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_6_0_KERNEL
+}
+
 /// Whether the `jobs` workload waits for late duplicates even in a run without faults.
 pub fn always_awaits_repeated_jobs(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL

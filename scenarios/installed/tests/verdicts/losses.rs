@@ -97,6 +97,22 @@ fn remember_does_not_excuse_what_the_only_copy_has_lost_before() {
 }
 
 #[test]
+fn remember_accepts_an_empty_replica_only_if_another_one_has_data() {
+    for (emptied, status, sign) in [("db-1", 0, Gap(&["kept-no-write", "p"])), ("all", 1, Class("safety"))] {
+        let system = format!(
+            "[node.db]\ncount = 2\ncommand = 'STALE=yes /here/keeper member'\n[admin.p]\nsteps = [\
+             {{ do = 'stop', node = 'all' }}, {{ do = 'run', node = '{emptied}', local = true, command = 'rm log' }}, \
+             {{ do = 'start', node = 'all', env = {{ PROMOTE = 'yes' }} }}, {{ do = 'remember' }}, \
+             {{ do = 'wipe', node = 'all' }}, {EMPTY}, {{ do = 'start', node = 'db-2' }}]\n\
+             [workload.transactions]\n{}\nevery = '1h'\n[run]\ntime = '2s'\nrecovery = '3s'\n",
+            KINDS[0].1
+        );
+        let step = "{ at = '1s', do = 'admin', name = 'p', node = 'db-1' }";
+        expect(Folder::new("").replay(&system, step), status, &[sign]);
+    }
+}
+
+#[test]
 fn a_backup_may_be_restored_on_a_new_machine() {
     run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}, {RESTORE}"), 0, &[]);
     run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}, {EMPTY}"), 1, &[]);

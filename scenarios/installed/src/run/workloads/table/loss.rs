@@ -25,7 +25,7 @@ use crate::{
         script::{loss::has_time_left, requests::kill_client},
         world::{World, data::DataAccess, workload::Stage},
     },
-    spec::terms::CoverageGap,
+    spec::{kernel, terms::CoverageGap},
 };
 
 /// The number of attempts to read the data that an admin procedure, such as a restore, must keep, before the run gives
@@ -48,16 +48,9 @@ impl DataAccess for TableWorkload {
 
     fn read(&self, world: &mut World<'_>, admin_name: &str, nodes: &[usize]) -> Result<Option<u64>, Stop> {
         let Some(kind) = readable_kind(world) else { return Ok(None) };
+        let read = |world: &mut World<'_>| read_data_to_keep(world, kind, admin_name, nodes);
         // A reader would never reach the end of a log that keeps growing.
-        let must_stop_clients = kind == Kind::Log && pool(world).is_generating_load();
-        if must_stop_clients {
-            kill_all_workers(world);
-        }
-        let read_group = read_data_to_keep(world, kind, admin_name, nodes)?;
-        if must_stop_clients {
-            world.run_stage(Stage::Resume)?;
-        }
-        Ok(read_group)
+        if kind == Kind::Log { without_load(world, read) } else { read(world) }
     }
 
     fn excuse_loss(&self, world: &mut World<'_>, admin_name: &str, kept: &RetainedData) -> Result<(), Stop> {
@@ -133,6 +126,7 @@ fn read_data_to_keep(
 ) -> Result<Option<u64>, Stop> {
     let began_ns = world.now_ns();
     let mut attempts = 0;
+    let mut may_lag = world.machines().data_nodes().len() > 1;
     loop {
         // The reader's own index is a number that no other group of reads has.
         let read_group = pool(world).indices().end as u64;
@@ -140,12 +134,17 @@ fn read_data_to_keep(
         let mut has_succeeded = wait_for_worker(world, reader)?.is_ok();
         let mut results = Vec::new();
         for &node in nodes {
-            has_succeeded = has_succeeded && read_node_data(world, reader, node, began_ns, &mut results)?;
-        }
-        if has_succeeded && !results.iter().any(|result| contains_written_data(kind, result)) {
-            world.record_gap(CoverageGap::KeptNoWrite.with(&[admin_name, kind.as_str()]));
+            has_succeeded = has_succeeded && read_node_data(world, reader, node, may_lag, began_ns, &mut results)?;
         }
         kill_client(world, worker_id(reader));
+        if has_succeeded && !results.iter().any(|result| contains_written_data(kind, result)) {
+            // The procedure would excuse an earlier loss of all writes, so read again, and require them.
+            if may_lag && was_all_data_lost(world, kind, began_ns)? {
+                may_lag = false;
+                continue;
+            }
+            world.record_gap(CoverageGap::KeptNoWrite.with(&[admin_name, kind.as_str()]));
+        }
         if has_succeeded {
             return Ok(Some(read_group));
         }
@@ -158,6 +157,50 @@ fn read_data_to_keep(
     }
 }
 
+/// Whether no node that stores data returns any write, which replication lag cannot explain. It waits for nodes that a
+/// fault affects, and returns false if one of them stays unreadable.
+fn are_all_replicas_empty(world: &mut World<'_>, kind: Kind, began_ns: u64) -> Result<bool, Stop> {
+    for node in world.machines().data_nodes() {
+        let results = loop {
+            let probe = start_worker(world, WorkerRole::Probe)?;
+            let is_ready = wait_for_worker(world, probe)?.is_ok();
+            let results = if is_ready { read_all_data(world, probe, node)?.ok() } else { None };
+            kill_client(world, worker_id(probe));
+            if results.is_some() || !has_time_left(world, began_ns) {
+                break results;
+            }
+            world.run_for(REREAD_PAUSE)?;
+        };
+        if results.is_none_or(|results| results.iter().any(|result| contains_written_data(kind, result))) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Whether all writes were lost before the procedure, given that the nodes that it must keep are empty.
+fn was_all_data_lost(world: &mut World<'_>, kind: Kind, began_ns: u64) -> Result<bool, Stop> {
+    let may_stay_silent = |node| world.servers().is_held_down(node) || world.core().is_excused(node, Excused::Silence);
+    if !kernel::checks_empty_replicas(&world.plan().knobs)
+        || world.machines().data_nodes().into_iter().any(may_stay_silent)
+    {
+        return Ok(false);
+    }
+    // New writes would fill the replicas in the meantime.
+    without_load(world, |world| are_all_replicas_empty(world, kind, began_ns))
+}
+
+/// Stops the workload's clients while `work` runs.
+fn without_load<T>(world: &mut World<'_>, work: impl FnOnce(&mut World<'_>) -> Result<T, Stop>) -> Result<T, Stop> {
+    if !pool(world).is_generating_load() {
+        return work(world);
+    }
+    kill_all_workers(world);
+    let result = work(world)?;
+    world.run_stage(Stage::Resume)?;
+    Ok(result)
+}
+
 /// Has the worker `reader` read all of the workload's data on one node before a loss of writes, and appends the results
 /// to `all_results`. Returns false if a read fails, or if it may show the data of another replica.
 ///
@@ -166,6 +209,7 @@ fn read_node_data(
     world: &mut World<'_>,
     reader: usize,
     node: usize,
+    may_lag: bool,
     began_ns: u64,
     all_results: &mut Vec<Value>,
 ) -> Result<bool, Stop> {
@@ -173,9 +217,9 @@ fn read_node_data(
     world.run_until(u64::MAX, &|world| !world.invariant_queries().any_pending())?;
     world.forget_contacts();
 
-    // If there is no other replica, this one must contain every acknowledged write, just as in the final reads.
+    // If no other replica can be ahead, this one must contain every acknowledged write, just as in the final reads.
     let is_only_replica = world.machines().data_nodes() == [node];
-    if is_only_replica {
+    if !may_lag && world.machines().data_nodes().contains(&node) {
         let node_name = world.machine_name(node);
         pool(world).set_final_read_target(reader, node_name);
     }
@@ -212,9 +256,9 @@ fn has_operator_contacted_only(world: &World<'_>, node: usize) -> bool {
     machines.data_nodes().into_iter().filter(was_contacted).eq([node])
 }
 
-/// Whether to keep reading a system's only replica, because its reads lack an acknowledged write and it still has time
-/// to return it. It has the `recovery` timeout, counted from `began_ns` or from the end of the faults, whichever is
-/// later.
+/// Whether to keep reading a replica that may not lag, because its reads lack an acknowledged write and it still has
+/// time to return it. It has the `recovery` timeout, counted from `began_ns` or from the end of the faults, whichever
+/// is later.
 fn should_wait_for_missing_writes(world: &mut World<'_>, began_ns: u64) -> bool {
     has_time_left(world, began_ns) && pool(world).are_final_reads_incomplete()
 }
