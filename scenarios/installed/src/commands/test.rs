@@ -149,7 +149,6 @@ impl Args {
         let suite = progress::during("comparing the test with a run without the simulation", || {
             suite::Suite::start(&system, run_timeout, self.runs.is_json())
         });
-        let system = suite.system_for_seeds(&system)?;
         cli::test::run_setup(setup(system), self.runs, Some(&suite))
     }
 

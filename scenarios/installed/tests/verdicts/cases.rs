@@ -206,6 +206,32 @@ fn shuffling_finds_the_earlier_case_and_removing_the_failing_one_is_no_fix() {
 }
 
 #[test]
+fn seeds_run_beside_a_slow_baseline_and_start_again_if_it_finds_a_difference() {
+    let plan = "target/reenact/faults-1.toml";
+    let run = |cases: &str| {
+        let folder = with_cases(&format!("{SIMULATED} && sleep 25; check sound true; {cases}"));
+        let found = folder.run(&["test", "--seeds", "1..2", "--results", "-", "--", "sh check.sh"]);
+        (folder, found)
+    };
+    let differs = format!("check differs '{SIMULATED}'");
+    // The three commands mostly sleep.
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let (folder, found) = run(&differs);
+            expect(found, 3, &[Prints("the seeds start again")]);
+            assert!(!folder.path(plan).exists());
+        });
+        for cases in ["check broken false".to_owned(), format!("{differs}; check broken false")] {
+            scope.spawn(move || {
+                let (folder, found) = run(&cases);
+                expect(found, 1, &[]);
+                expect(folder.line(&format!("replay {plan}")), 0, &[Subject("broken")]);
+            });
+        }
+    });
+}
+
+#[test]
 fn a_known_case_covers_its_subtests_but_no_sibling_with_a_longer_name() {
     for (known, longer, status) in [
         ("a.TestParse/v1", "/x", 0),

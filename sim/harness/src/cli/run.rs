@@ -213,11 +213,35 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
 pub(super) fn run_scenarios(jobs: &Jobs<'_>) -> anyhow::Result<Summary> {
     let first = jobs.first_job();
     let skips_seeds = matches!(jobs.kind, RunKind::StandaloneTest(test) if test.skips_seeds());
-    let results = if skips_seeds { Results::default() } else { run_all(jobs, first)? };
+    let results = if skips_seeds { Results::default() } else { run_all(jobs, first, &|| false)?.examine(jobs.args)? };
+    Ok(summarize(jobs, first, results))
+}
+
+/// Runs a test's seeds while its baseline is still running. If the baseline then blames Reenact for a failure, that
+/// failure may have hidden others, so this removes the saved plans and returns `None`.
+pub(super) fn run_beside_baseline(jobs: &Jobs<'_>, test: &dyn Experiments) -> anyhow::Result<Option<Summary>> {
+    let first = jobs.first_job();
+    let are_obsolete = || test.skips_seeds() || !matches!(test.revised_setup(), Ok(None));
+    let runs = run_all(jobs, first, &|| !test.is_undecided() && are_obsolete())?;
+    if !are_obsolete() {
+        return Ok(Some(summarize(jobs, first, runs.examine(jobs.args)?)));
+    }
+
+    for failure in runs.results.failures.into_values() {
+        failure.files?.remove()?;
+    }
+    if !jobs.args.json && !test.skips_seeds() {
+        output::print_error("the seeds start again, and ignore the failures that occur only under Reenact");
+    }
+    Ok(None)
+}
+
+/// Combines the `results` of all jobs. `first` is the number of the job that ran first.
+fn summarize(jobs: &Jobs<'_>, first: u64, results: Results) -> Summary {
     // The summary needs only the system file. Every plan contains it, including that of a failed recording run.
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
     let pool = jobs.args.pool.pool(setup.system);
-    Ok(Summary::new(&setup, results, jobs.kind, &pool, &jobs.args.out))
+    Summary::new(&setup, results, jobs.kind, &pool, &jobs.args.out)
 }
 
 impl<'a> Jobs<'a> {
@@ -291,10 +315,25 @@ impl<'a> Jobs<'a> {
     }
 }
 
-/// Runs all jobs, beginning with the job numbered `first`, and saves each failure immediately.
-///
-/// Afterwards, it searches for the causes of the new failures.
-fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
+/// The results of all jobs, before any experiments on their failures.
+struct FinishedRuns {
+    pool: Pool,
+    results: Results,
+    /// Runs finish in any order, so the first failure of each symptom is known only at the end.
+    first_failures: Vec<FirstFailure>,
+}
+
+impl FinishedRuns {
+    /// Searches for the causes of the new failures.
+    fn examine(mut self, args: &Args) -> anyhow::Result<Results> {
+        experiments::examine(&self.pool, args, self.first_failures, &mut self.results)?;
+        Ok(self.results)
+    }
+}
+
+/// Runs all jobs, beginning with the job numbered `first`, and saves each failure immediately. After each run,
+/// `should_stop` can end the rest.
+fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync)) -> anyhow::Result<FinishedRuns> {
     let Jobs { tested, args, .. } = *jobs;
     let system = tested.system;
     let total = jobs.total();
@@ -323,6 +362,9 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     let first_number = (first..total).take(1);
     let mut numbers = first_number.chain((0..total).filter(|number| *number != first));
     results.setup_failed = runner.run(&mut numbers, &mut |plan, mut done| {
+        if should_stop() {
+            return ControlFlow::Break(());
+        }
         let number = done.number;
         let class = done.result.verdict.class;
         results.tally.add(&plan, &done.result);
@@ -383,16 +425,15 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
             bar.set_message(format!("{} failed", results.failures.len()));
         }
         // While this guard lives, other threads abort the preliminary runs with which they generate further plans.
-        cancellation = stops.then(interrupt::Cancellation::begin);
+        // A test has none, and its baseline must finish.
+        cancellation = (stops && !is_test).then(interrupt::Cancellation::begin);
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     drop(cancellation);
 
     add_pages_of_known_failures(&runner, &mut results, &args.out)?;
     bar.finish_and_clear();
-    // Runs finish in any order, so only now do we know the first failure of each symptom.
-    experiments::examine(&pool, args, first_failures.into_values().collect(), &mut results)?;
-    Ok(results)
+    Ok(FinishedRuns { pool, results, first_failures: first_failures.into_values().collect() })
 }
 
 /// Writes an HTML report for the first run of each known failure. That takes a second run, which the others skip.

@@ -155,8 +155,18 @@ pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiment
         json,
         server,
     };
-    let tested = TestedSystem::from_setup(setup);
-    let jobs = Jobs::new(&tested, Vec::new(), &args, experiments.map_or(RunKind::System, RunKind::StandaloneTest))?;
+    let kind = experiments.map_or(RunKind::System, RunKind::StandaloneTest);
+    let mut tested = TestedSystem::from_setup(setup);
+    if let Some(experiments) = experiments {
+        if experiments.is_undecided() {
+            let jobs = Jobs::new(&tested, Vec::new(), &args, kind)?;
+            if let Some(summary) = run::run_beside_baseline(&jobs, experiments)? {
+                return run::report(&jobs, summary);
+            }
+        }
+        tested = experiments.revised_setup()?.map_or(tested, TestedSystem::from_setup);
+    }
+    let jobs = Jobs::new(&tested, Vec::new(), &args, kind)?;
     jobs.announce();
     run::report(&jobs, run::run_scenarios(&jobs)?)
 }

@@ -554,10 +554,10 @@ impl Comparison {
     }
 
     /// Returns `system` with a `[baseline]` table that lists the failures caused by Reenact itself, so that the seeds
-    /// ignore them. If there are none, the file is unchanged.
-    pub fn system_ignoring_differences(&self, system: &SystemFile) -> Result<SystemFile, Refused> {
+    /// ignore them. Returns `None` if there are none.
+    pub fn system_ignoring_differences(&self, system: &SystemFile) -> Result<Option<SystemFile>, Refused> {
         if self.differences.is_empty() {
-            return Ok(system.clone());
+            return Ok(None);
         }
 
         let fingerprints: BTreeSet<&String> = self.differences.iter().collect();
@@ -568,7 +568,7 @@ impl Comparison {
             text += ",\n";
         }
         text += "]\n";
-        SystemFile::parse(&text, &system.directory).map_err(|error| Refused(error.problem.to_string()))
+        SystemFile::parse(&text, &system.directory).map(Some).map_err(|error| Refused(error.problem.to_string()))
     }
 }
 

@@ -1,16 +1,18 @@
 //! Gives the harness the baseline and the experiments for a test suite. A slow baseline continues next to the seeds.
 
 use std::{
-    sync::{LazyLock, mpsc},
+    sync::{
+        LazyLock, Mutex,
+        mpsc::{self, TryRecvError},
+    },
     thread,
     time::{Duration, Instant},
 };
 
 use harness::{
-    any::AnyPlan,
+    any::{AnyPlan, AnySystem},
     cases::{TestCase, has_passed},
     cli::{
-        input::Refused,
         output::progress,
         test::{Always, Baseline, CaseFailure, CaseStudy, Experiments},
     },
@@ -21,7 +23,7 @@ use super::{
     baseline::{self, Comparison, UndelayedRun},
     isolate,
 };
-use crate::spec::SystemFile;
+use crate::spec::{Installed, SystemFile};
 
 /// How long the seeds leave the CPUs to the native run, whose timeouts their load could trigger.
 const HEAD_START: Duration = Duration::from_secs(10);
@@ -30,6 +32,9 @@ const HEAD_START: Duration = Duration::from_secs(10);
 pub struct Suite {
     /// The first use waits for the thread that compares the test with a native run.
     comparison: LazyLock<Comparison, Box<dyn FnOnce() -> Comparison + Send>>,
+    /// Nothing is sent on this channel, which closes when that thread ends.
+    ended: Mutex<mpsc::Receiver<()>>,
+    system: SystemFile,
     /// Whether the first simulated run passed. Otherwise, only the comparison can say which failures the seeds ignore.
     has_passed_first: bool,
     /// The cases of the first simulated run.
@@ -45,28 +50,29 @@ impl Suite {
         let has_passed_first = first.has_passed();
         let first_cases = first.cases().to_vec();
 
-        let system = system.clone();
+        let compared = system.clone();
         let (running, ended) = mpsc::channel::<()>();
         let comparing = thread::spawn(move || {
-            let comparison = baseline::compare(&system, first, started.elapsed(), run_timeout);
+            let comparison = baseline::compare(&compared, first, started.elapsed(), run_timeout);
             if !is_quiet {
                 comparison.baseline.announce();
             }
             drop(running);
             comparison
         });
-        // Nothing is sent, so this returns when the thread ends or the time is up.
         let _ = ended.recv_timeout(HEAD_START);
         let join = || {
             let joined = progress::during("waiting for the run without the simulation", || comparing.join());
             joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         };
-        Self { comparison: LazyLock::new(Box::new(join)), has_passed_first, first_cases, run_timeout }
-    }
-
-    /// Returns the system file for the seeds, which ignore the failures that Reenact itself causes.
-    pub fn system_for_seeds(&self, system: &SystemFile) -> Result<SystemFile, Refused> {
-        if self.has_passed_first { Ok(system.clone()) } else { self.comparison.system_ignoring_differences(system) }
+        Self {
+            comparison: LazyLock::new(Box::new(join)),
+            ended: Mutex::new(ended),
+            system: system.clone(),
+            has_passed_first,
+            first_cases,
+            run_timeout,
+        }
     }
 }
 
@@ -77,6 +83,18 @@ impl Experiments for Suite {
 
     fn skips_seeds(&self) -> bool {
         !self.has_passed_first && self.baseline().reason_to_skip_seeds.is_some()
+    }
+
+    fn is_undecided(&self) -> bool {
+        !self.has_passed_first && self.ended.lock().is_ok_and(|ended| ended.try_recv() == Err(TryRecvError::Empty))
+    }
+
+    fn revised_setup(&self) -> anyhow::Result<Option<AnyPlan>> {
+        if self.has_passed_first {
+            return Ok(None);
+        }
+        let revised = self.comparison.system_ignoring_differences(&self.system)?;
+        Ok(revised.map(|system| AnyPlan::from_setup::<Installed>(AnySystem::of::<Installed>(), system)))
     }
 
     fn diagnose_constant_failure(&self, _: &AnyPlan, _: &RunResult) -> Option<Always> {

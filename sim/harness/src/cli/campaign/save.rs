@@ -47,6 +47,17 @@ pub struct FailureFiles {
     pub hangs_at: Option<Nanos>,
 }
 
+impl FailureFiles {
+    /// Removes all of these files.
+    pub fn remove(self) -> anyhow::Result<()> {
+        let optional = [self.cut, self.whole, self.page, self.state].into_iter().flatten();
+        for path in [self.plan, self.report].into_iter().chain(optional) {
+            replace_or_remove(path, None)?;
+        }
+        Ok(())
+    }
+}
+
 /// Writes the plan, reports and disk snapshot of a failed run to `out_dir`, and creates that directory if necessary.
 /// `build` identifies this build of Reenact, and is recorded in the plan.
 ///

@@ -39,6 +39,17 @@ pub trait Experiments: Sync {
         false
     }
 
+    /// Whether the baseline is still running, and may yet change what the seeds must do.
+    fn is_undecided(&self) -> bool {
+        false
+    }
+
+    /// Returns a setup that ignores the failures that Reenact itself causes, or `None` if there are none. It waits
+    /// while [`Self::is_undecided`].
+    fn revised_setup(&self) -> anyhow::Result<Option<AnyPlan>> {
+        Ok(None)
+    }
+
     /// Reruns a failing case, alone if possible, and finds out what its failure depends on.
     fn study(&self, failure: &CaseFailure<'_>) -> CaseStudy;
 }
