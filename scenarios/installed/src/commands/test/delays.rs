@@ -1,9 +1,10 @@
 //! Diagnoses a failing test case, and finds the source line of a race in Python.
 //!
 //! A run has many stalls. Bisecting the time at which they stop finds the last one that the failure needs. Another run
-//! then asks Python for its stacks during that stall.
+//! then asks Python for its stacks during that stall. That stall may merely align the threads, and some races need
+//! none, so the summary also names the line at which the case fails.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use harness::{
     Plan,
@@ -13,7 +14,7 @@ use harness::{
 };
 
 use crate::{
-    run::{self, controls::flakiness::Reruns, used::RunNotes},
+    run::{self, controls::flakiness::Reruns, test::python_frames, used::RunNotes},
     spec::{Installed, knobs},
 };
 
@@ -28,10 +29,25 @@ pub fn diagnose(
     let run = |plan: &_| run::run_experiment(plan, result, Some(run_timeout));
     let reruns = Reruns::new(plan, result, &run);
     let (mut diagnosis, shortest) = reruns.diagnose(fingerprint);
-    if diagnosis.cause == Cause::Race && diagnosis.why.is_none() && diagnosis.delay > Some(Nanos::ZERO) {
-        diagnosis.why = describe_python_lines(&reruns, &shortest, fingerprint);
+    if diagnosis.cause == Cause::Race && diagnosis.why.is_none() {
+        let mut clauses = Vec::new();
+        if let Some(failure) = result.failures.iter().find(|failure| failure.fingerprint == fingerprint)
+            && let Ok(project) = Path::new(&plan.setup.directory).canonicalize()
+            && let Some(line) = failing_python_line(&failure.quoted, &project)
+        {
+            clauses.push(format!("it fails at {line}"));
+        }
+        if diagnosis.delay > Some(Nanos::ZERO) {
+            clauses.extend(describe_python_lines(&reruns, &shortest, fingerprint));
+        }
+        diagnosis.why = Some(clauses.join("; ")).filter(|why| !why.is_empty());
     }
     (diagnosis, reruns.spent_calls())
+}
+
+/// Returns the project's innermost line in a traceback from Python or pytest.
+fn failing_python_line(traceback: &str, project: &Path) -> Option<String> {
+    traceback.lines().rev().find_map(|line| python_frames::project_line(line, project))
 }
 
 /// Says at which lines Python's threads are during the last stall that the failure needs.

@@ -29,6 +29,7 @@ use crate::{
     run::{
         core::{Core, Stop, fail},
         parts::programs::Programs,
+        test::python_frames,
     },
     runners::{self, ResultCollector, ResultsError, Runner, TestCommands, TestReport, clean_output_line},
     spec::{Installed, secrets::Mask, test},
@@ -215,12 +216,7 @@ impl TestRun {
     /// comes last, is left out if it only waits in a library, unless no other thread is in the project.
     pub fn record_python_lines(&mut self, dump: &str) {
         let Some(project) = self.environment.directory() else { return };
-        let project_line = |frame: &str| {
-            let (file, rest) = frame.strip_prefix("  File \"")?.split_once("\", line ")?;
-            let file = Path::new(file).strip_prefix(project).ok()?;
-            let number = rest.split(' ').next()?;
-            file.iter().all(|part| part != "site-packages").then(|| format!("{}:{number}", file.display()))
-        };
+        let project_line = |frame: &str| python_frames::project_line(frame, project);
         let mut lines = BTreeSet::new();
         for (index, thread) in dump.rsplit("\n\n").enumerate() {
             let frames_max = if index == 0 { 1 } else { usize::MAX };
