@@ -50,6 +50,13 @@ impl Cluster {
         self.clock(host).slow_down(factor, now_ns);
     }
 
+    /// Returns the simulated time for which all threads will sleep, unless the network or the caller wakes one.
+    #[doc(hidden)]
+    pub fn idle_time_ns(&mut self) -> u64 {
+        let schedule = &self.memory.kernel().schedule;
+        schedule.idle_until_ns().saturating_sub(schedule.now_ns)
+    }
+
     /// Returns the kernel model's clock for one machine.
     fn clock(&mut self, host: HostId) -> &mut Clock {
         &mut self.memory.net().clocks[host as usize]

@@ -223,7 +223,9 @@ impl<'a> World<'a> {
             let mut poll_interval =
                 if self.needs_frequent_polling() { BACKGROUND_POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
             if self.has_slow_clock {
-                poll_interval = poll_interval.max(Nanos(self.core.now_ns() / SLOW_CLOCK_POLL_DIVISOR));
+                // Only sleep may be skipped, because a busy loop would exceed `calls_max` unnoticed.
+                let skipped_ns = self.core.cluster.idle_time_ns().min(self.core.now_ns() / SLOW_CLOCK_POLL_DIVISOR);
+                poll_interval = Nanos(skipped_ns + BACKGROUND_POLL_INTERVAL.0);
             }
 
             dispatch::subscribe(&mut self.core);

@@ -12,7 +12,7 @@ use crate::{
 
 /// The first case relies on a sleep. The second one waits in vain for a long time if its thread is late.
 const JOBS: &str = "
-import threading, time, unittest
+import os, threading, time, unittest
 def is_done_in_time():
     done = []
     threading.Thread(target=lambda: (time.sleep(0.0005), done.append(1))).start()
@@ -21,6 +21,14 @@ def is_done_in_time():
 class Late(unittest.TestCase):
     def test(self):
         self.assertTrue(all([is_done_in_time() for _ in range(4)]))
+class Polls(Late):
+    seconds = 0.001
+    def tearDown(self):
+        end = time.time() + self.seconds
+        while time.time() < end:
+            os.getppid()
+class PollsLong(Polls):
+    seconds = 0.05
 class Stuck(unittest.TestCase):
     test_slow = lambda self: time.sleep(50)
     def test(self):
@@ -68,6 +76,13 @@ fn known_tolerates_a_timing_assumption_but_not_a_case_that_is_stuck() {
     expect(late.line("run strict.toml --seed 4"), 1, &[]);
     expect(late.line("run tolerant.toml --seed 4"), 0, &[]);
     expect(with_jobs("Stuck").line("run tolerant.toml --seed 4"), 1, &[]);
+}
+
+#[test]
+fn a_case_is_no_timing_assumption_if_every_run_with_a_slow_clock_costs_too_much() {
+    expect(with_jobs("Polls").line("run strict.toml --seed 4"), 1, &[]);
+    expect(with_jobs("Polls").line("run tolerant.toml --seed 4"), 0, &[]);
+    expect(with_jobs("PollsLong").line("run tolerant.toml --seed 4"), 1, &[]);
 }
 
 #[test]
@@ -152,6 +167,7 @@ fn a_race_that_needs_a_long_delay_has_its_line_and_is_not_tolerated() {
     let (folder, found) = study("Slow", 2);
     let case = &expect(found, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];
     assert!(case["why"].to_string().contains("jobs.py:17") && case["delay_ns"].as_u64() > Some(1_000_000), "{case}");
+    assert!(case["why"].to_string().contains("it fails at jobs.py:19"), "{case}");
     expect(folder.line("run tolerant.toml --seed 2"), 1, &[]);
 }
 

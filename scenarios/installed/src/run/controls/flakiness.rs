@@ -42,6 +42,9 @@ const SPARE_TIME: Nanos = Nanos::secs(1);
 /// The length that the longest delay has on a slowed clock.
 const SLOW_CLOCK_DELAY: Nanos = Nanos(100_000);
 
+/// The factor by which the clock is slowed if a larger one gives no result.
+const MILD_SLOWDOWN: u64 = 8;
+
 /// The knobs that limit how long a thread is held up.
 const DELAY_KNOBS: [Knob<Nanos>; 3] = [knobs::DELAY, knobs::STALL, knobs::SYNC_TIME];
 
@@ -251,23 +254,37 @@ impl Experiment<'_> {
             }
         }
         let delay = self.longest_delay(plan);
-        let is_race = delay <= RACE_DELAY_MAX || self.fails_with_slow_clock(&longest, undelayed);
-        delayed(if is_race { Cause::Race } else { Cause::Timing }, delay)
+        if delay <= RACE_DELAY_MAX {
+            return delayed(Cause::Race, delay);
+        }
+        match self.diagnose_with_slow_clock(&longest, plan, undelayed) {
+            Some(cause) => delayed(cause, delay),
+            None => inconclusive("it needs long delays, and has no clear result when its timeouts are stretched"),
+        }
     }
 
-    /// Whether the case still fails if its clock is so slow that the delays break none of its sleeps and timeouts. A
-    /// race needs a long delay if the other thread has much work to do in the meantime.
-    fn fails_with_slow_clock(&self, plan: &TestPlan, undelayed: &TestPlan) -> bool {
-        let longest_ns = DELAY_KNOBS.iter().map(|knob| plan.knobs.get(*knob).0).max().unwrap_or(0);
+    /// Slows the case's clock until the delays break none of its sleeps and timeouts. That cures a timing assumption,
+    /// but not a race that needs a long delay because the other thread has much work to do in the meantime.
+    ///
+    /// `longest` and `shortest` are failing plans with different limits on their delays.
+    fn diagnose_with_slow_clock(&self, longest: &TestPlan, shortest: &TestPlan, undelayed: &TestPlan) -> Option<Cause> {
+        let longest_ns = DELAY_KNOBS.iter().map(|knob| longest.knobs.get(*knob).0).max().unwrap_or(0);
         let factor = longest_ns.div_ceil(SLOW_CLOCK_DELAY.0).clamp(1, knobs::SLOWDOWN_MAX);
-        let slowed = |plan: &TestPlan, variant: u64| {
+        let slowed = |plan: &TestPlan, factor: u64, variant: u64| {
             let mut plan = reseeded(plan, knobs::THREAD_SEED, variant);
             plan.knobs.set(knobs::SLOW_CLOCK, factor);
             plan
         };
-        // A loop that polls the clock takes much longer, so one run without a pass ends the search.
-        let first_problem = (0..self.variants - 1).map(|variant| slowed(plan, variant)).find(|plan| !self.passes(plan));
-        first_problem.is_some_and(|plan| self.fails(&plan)) && self.passes(&slowed(undelayed, 0))
+        let first_problem = |plan: &TestPlan, factor: u64| {
+            (0..self.variants - 1).map(|variant| slowed(plan, factor, variant)).find(|plan| !self.passes(plan))
+        };
+
+        let Some(problem) = first_problem(longest, factor) else { return Some(Cause::Timing) };
+        if self.fails(&problem) && self.passes(&slowed(undelayed, factor, 0)) {
+            return Some(Cause::Race);
+        }
+        // A loop that polls such a slow clock costs too much. The shortest delays need far less stretching.
+        first_problem(shortest, MILD_SLOWDOWN).is_none().then_some(Cause::Timing)
     }
 
     /// Whether the case still fails if the delays stop so early that it has more time left than it needs in all without

@@ -105,6 +105,13 @@ impl Schedule {
         }
     }
 
+    /// Returns the earliest simulated time at which a thread can run without an action of the harness.
+    #[doc(hidden)]
+    pub fn idle_until_ns(&self) -> u64 {
+        let is_busy = [Queue::Ready, Queue::Yielded].into_iter().any(|queue| self.queue(queue).next().is_some());
+        if is_busy { self.now_ns } else { self.earliest_timeout_ns().min(self.alarm_ns) }
+    }
+
     /// Returns the next simulated time at which a wait expires, a timer fires or the harness must run. Returns
     /// [`NEVER`] if there is none.
     fn next_timer_ns(&self) -> u64 {
