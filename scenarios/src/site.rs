@@ -9,6 +9,8 @@ failpoints::sites! {
         VERSION_IS_FORGOTTEN: Mark = "version-is-forgotten";
         /// An unsafe recovery has undone a merge that destroyed peers knew.
         MERGE_IS_FORGOTTEN: Mark = "merge-is-forgotten";
+        /// A surviving peer reports the result of a merge that seemed lost during an unsafe recovery.
+        FORGOTTEN_MERGE_SURVIVES: Mark = "forgotten-merge-survives";
         /// A region that was merged into another one continues on its own.
         MERGE_SOURCE_COMES_BACK: Mark = "merge-source-comes-back";
         /// A force leader commits a merge that only lost stores had rolled back.

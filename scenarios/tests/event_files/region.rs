@@ -6,7 +6,7 @@ use bytes::Bytes;
 use node::{
     pd::fact as placement,
     region::{Region, Role},
-    store::fact::{lifecycle, raft, region as fact},
+    store::fact::{lifecycle, raft, recovery, region as fact},
 };
 use scenarios::event::{Exit, SimulatorEvent};
 
@@ -356,6 +356,16 @@ fn merge_lost(run: &mut RunBuilder) {
     run.fact(0, placement::Fact::RecoveryStage { stage: "force-leader".into(), step: 2, cause: "".into() });
 }
 
+/// An unsafe recovery starts a stage after store 1 has committed a merge, and before it reports the new range.
+/// Store 2 lags behind.
+fn stage_during_merge(run: &mut RunBuilder) {
+    run.bootstrapped();
+    neighbours(run, 1);
+    neighbours(run, 2);
+    merged(run, 1, 2, 1, 9);
+    run.fact(0, placement::Fact::RecoveryStage { stage: "force-leader".into(), step: 2, cause: "".into() });
+}
+
 fn merges() -> Vec<Case> {
     let source = || prepared(&region(1, "", "m", 2));
     vec![
@@ -388,6 +398,33 @@ fn merges() -> Vec<Case> {
         passes("key-space-covered", "a merge that only a destroyed learner knew is rolled back", |run| {
             merge_lost(run);
             run.changed(1, &region(1, "", "m", 4), "rollback-merge", 9);
+        }),
+        passes("key-space-covered", "a survivor reports a merge after a recovery stage", |run| {
+            stage_during_merge(run);
+            run.changed(1, &region(2, "", "", 4), "merge", 9).simulator(0, SimulatorEvent::AtRest {});
+        }),
+        violates("key-space-covered", "merged-and-undone", "a merge that survived a recovery is rolled back", |run| {
+            stage_during_merge(run);
+            run.changed(1, &region(2, "", "", 4), "merge", 9);
+            run.fact(2, fact::Fact::MergeRolledBack { region: 1, peer: 12, target: 2, index: 10 });
+        }),
+        violates("key-space-covered", "overlap-at-rest", "a survivor reports a merge after its rollback", |run| {
+            stage_during_merge(run);
+            run.fact(2, fact::Fact::MergeRolledBack { region: 1, peer: 12, target: 2, index: 10 });
+            run.changed(1, &region(2, "", "", 4), "merge", 9).simulator(0, SimulatorEvent::AtRest {});
+        }),
+        violates("key-space-covered", "overlap-at-rest", "the source of a surviving merge has a force leader", |run| {
+            stage_during_merge(run);
+            run.fact(
+                2,
+                recovery::Fact::ForceLeaderEntered { region: 1, peer: 12, term: 7, last_index: 7, last_term: 6 },
+            );
+            run.changed(1, &region(2, "", "", 4), "merge", 9).simulator(0, SimulatorEvent::AtRest {});
+        }),
+        violates("key-space-covered", "overlap-at-rest", "a region lies inside the last region", |run| {
+            run.bootstrapped();
+            neighbours(run, 1);
+            run.changed(2, &region(3, "t", "", 3), "split", 8).simulator(0, SimulatorEvent::AtRest {});
         }),
         passes("key-space-covered", "the target of a merge gets the range of the source", move |run| {
             run.bootstrapped();

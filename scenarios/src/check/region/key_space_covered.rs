@@ -12,7 +12,8 @@
 //! When stores are declared failed, and when an unsafe recovery ends, only the regions of surviving
 //! stores count. When an empty region replaces lost regions, the checker forgets the lost ones.
 //! An unsafe recovery also destroys learners. The checker then forgets the merges and ranges that
-//! only these learners knew.
+//! only these learners knew. A survivor may still be applying such a merge, from its log or from a snapshot. So the
+//! merge counts again when a survivor reports its result, unless the source has continued on its own.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use node::{
     fact::Fact,
     pd::fact as placement,
     region::{Region, RegionId},
-    store::fact::region,
+    store::fact::{recovery, region},
 };
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
@@ -40,7 +41,7 @@ pub const KEY_SPACE_COVERED: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "The regions cover the whole key space, and no two regions of the same version overlap.",
     source: "TiKV's RegionEpoch",
-    topics: &[Topic::Region, Topic::Placement, Topic::Plan],
+    topics: &[Topic::Region, Topic::Placement, Topic::Recovery, Topic::Plan],
     make: || Box::new(KeySpaceCovered::default()),
 };
 
@@ -51,6 +52,8 @@ struct KeySpaceCovered {
     /// By source region: the target, the index of the merge there, and the last entry of the
     /// source.
     merged: SortedVectorMap<RegionId, (RegionId, u64, u64)>,
+    /// The entries of `merged` whose result no survivor had reported during an unsafe recovery.
+    forgotten: SortedVectorMap<RegionId, (RegionId, u64, u64)>,
     /// The last region state that each store has written for a region.
     written: SortedVectorMap<(NodeId, RegionId), Arc<Region>>,
     judged: u64,
@@ -87,9 +90,27 @@ impl KeySpaceCovered {
     /// A merge has no effect if only lost stores and destroyed peers knew of it.
     fn forget_lost_merges(&mut self, context: &CheckContext) {
         for source in context.cuts().newest_surviving_regions() {
-            let known = self.merged.remove(&source.id);
-            mark!(context.marks(), site::MERGE_IS_FORGOTTEN, known.is_some());
+            if let Some(merge) = self.merged.remove(&source.id) {
+                mark!(context.marks(), site::MERGE_IS_FORGOTTEN);
+                self.forgotten.insert(source.id, merge);
+            }
         }
+    }
+
+    /// Restores the forgotten merges into `target` if a surviving peer of it now has the keys of the source.
+    fn restore_merges(&mut self, target: &Arc<Region>, context: &CheckContext) {
+        let survives = || context.cuts().surviving_regions().any(|region| region == target);
+        let is_replaced = |source: &Arc<Region>| source.epoch.version < target.epoch.version && source.overlaps(target);
+        self.forgotten.retain(|source, merge| {
+            let (merged_into, ..) = *merge;
+            let took_effect =
+                merged_into == target.id && self.newest.get(source).is_some_and(is_replaced) && survives();
+            if took_effect {
+                mark!(context.marks(), site::FORGOTTEN_MERGE_SURVIVES);
+                self.merged.insert(*source, *merge);
+            }
+            !took_effect
+        });
     }
 
     /// Forgets the ranges that only lost stores and destroyed peers knew. The next regions may get
@@ -127,14 +148,14 @@ impl KeySpaceCovered {
         let mut covered = Bytes::new();
         for (position, region) in regions.iter().enumerate() {
             let (id, from) = (region.id, covered.escape_ascii());
-            if region.start > covered {
-                return Err(Violation::new("hole", format!("no region has the keys from `{from}` up to region {id}")));
-            }
             if region.start < covered || (position > 0 && covered.is_empty()) {
                 return Err(Violation::new(
                     "overlap-at-rest",
                     format!("region {id} overlaps the region before it, which ends at `{from}`"),
                 ));
+            }
+            if region.start > covered {
+                return Err(Violation::new("hole", format!("no region has the keys from `{from}` up to region {id}")));
             }
             covered = region.end.clone();
         }
@@ -153,6 +174,7 @@ impl Check<Store> for KeySpaceCovered {
         match &event.body {
             Body::Node(Fact::Region(region::Fact::MergeCommitted { region, source, index, commit, .. })) => {
                 self.judged += 1;
+                self.forgotten.remove(source);
                 let first = *self.merged.entry(*source).or_insert((*region, *index, *commit));
                 if first == (*region, *index, *commit) {
                     let written = self.written.get(&(event.node, *region)).cloned();
@@ -172,6 +194,7 @@ impl Check<Store> for KeySpaceCovered {
             Body::Node(Fact::Region(region::Fact::MergeRolledBack { region, index, .. })) => {
                 self.judged += 1;
                 // A lagging peer may still roll back an earlier merge.
+                self.forgotten.retain(|source, (.., commit)| source != region || *commit >= *index);
                 match self.merged.get(region).filter(|(.., commit)| commit < index) {
                     None => Ok(()),
                     Some((target, ..)) => {
@@ -192,7 +215,14 @@ impl Check<Store> for KeySpaceCovered {
             }
             Body::Node(Fact::Region(
                 region::Fact::Changed { region, .. } | region::Fact::StateRecovered { region, .. },
-            )) => self.learn(region),
+            )) => {
+                self.restore_merges(region, context);
+                self.learn(region)
+            }
+            Body::Node(Fact::Recovery(recovery::Fact::ForceLeaderEntered { region, .. })) => {
+                self.forgotten.remove(region);
+                Ok(())
+            }
             Body::Node(Fact::Placement(
                 placement::Fact::RecoveryStoreFailed { .. } | placement::Fact::RecoveryEnded { .. },
             )) => self.keep_surviving_regions(context),
