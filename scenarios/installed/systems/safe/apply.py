@@ -5,14 +5,15 @@ The shipped system files find the bugs of FINDINGS.md. A configuration leaves ou
 must pass without a broad entry in `known`, which would switch off a whole check. The tests and the nightly campaigns
 use the same configurations. `NAME.toml` and `NAME.SUBJECT.toml` are those of the system NAME.
 
-A key of a configuration replaces that of the system file, and `$ORIGINAL` in a text stands for the replaced text. The
-list `remove` names tables to leave out. It needs Python 3.11.
+A key of a configuration replaces that of the system file. `$ORIGINAL` stands for the replaced text in a text, and for
+the replaced items as the first item of a list. The list `remove` names tables to leave out. It needs Python 3.11.
 """
 
 from __future__ import annotations
 
 import json
 import sys
+from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,8 @@ def merge(table: dict[str, Any], changes: dict[str, Any]) -> None:
             merge(table.setdefault(key, {}), value)
         elif isinstance(value, str) and "$ORIGINAL" in value:
             table[key] = value.replace("$ORIGINAL", table[key])
+        elif isinstance(value, list) and value[:1] == ["$ORIGINAL"]:
+            table[key] += value[1:]
         else:
             table[key] = value
 
@@ -40,6 +43,8 @@ def as_value(value: Any) -> str:
         return "[" + ", ".join(map(as_value, value)) + "]"
     if isinstance(value, str) and "\n" in value:
         return '"""\n' + "\n".join(as_value(line)[1:-1] for line in value.split("\n")) + '"""'
+    if isinstance(value, date):
+        return value.isoformat()
     return json.dumps(value, ensure_ascii=False)
 
 
