@@ -26,12 +26,6 @@ const REVEAL_DELAY_MAX: Nanos = Nanos::secs(2);
 const BARE_WRITES: u64 = 4;
 const BARE_WORK_TIME: Nanos = Nanos::secs(15);
 
-/// The number of writes between a command and the power loss that undoes its work, so that the server relies on it.
-const WRITES_AFTER_COMMAND: u64 = 16;
-
-/// A power loss spares an unsynced file about every other time, so a cut tries this many values of `draw`.
-const LOSS_DRAWS: u64 = 4;
-
 /// The time that a server gets to write out its own buffers, so that a power loss takes away only unsynced data.
 const BARE_IDLE_TIME: Nanos = Nanos::millis(200);
 
@@ -39,14 +33,8 @@ const BARE_IDLE_TIME: Nanos = Nanos::millis(200);
 const BARE_REST: Nanos = Nanos::millis(100);
 
 /// Returns the extents to try, the cheapest first, each with the `revealing` fault if that cut should include it.
-/// `creating_step` is the position of the command that created a lost file.
-pub fn attempts(revealing: Option<usize>, creating_step: Option<usize>) -> Vec<(Extent, Option<usize>)> {
-    let mut attempts = vec![(Extent::Bare, None), (Extent::Bare, revealing)];
-    if let Some(command) = creating_step {
-        attempts.extend((1..=LOSS_DRAWS).map(|draw| (Extent::AfterCommand { command, draw }, revealing)));
-    }
-    attempts.extend([(Extent::Alone, revealing), (Extent::Prefix, revealing)]);
-    attempts
+pub fn attempts(revealing: Option<usize>) -> [(Extent, Option<usize>); 4] {
+    [(Extent::Bare, None), (Extent::Bare, revealing), (Extent::Alone, revealing), (Extent::Prefix, revealing)]
 }
 
 /// How much of the time before the suspected fault a cut keeps.
@@ -55,9 +43,6 @@ pub enum Extent {
     /// In a plan with rounds, only some writes, the step that leads to the fault, the fault, and a check. In other
     /// plans, the same as `Alone`.
     Bare,
-    /// Like `Bare`, for a power loss with this `draw`. The step that leads to it is the one at the position `command`,
-    /// however long ago that was.
-    AfterCommand { command: usize, draw: u64 },
     /// Only the fault, or its round (the steps between two `check` steps).
     Alone,
     /// Every earlier step, so that the fault does exactly the same damage.
@@ -85,8 +70,8 @@ impl Cut {
         let has_rounds = kinds().any(|kind| kind == StepKind::Check || kind.is_state_step());
         let can_be_bare =
             has_rounds && kinds().any(|kind| kind == StepKind::Work) && !kinds().any(StepKind::is_state_step);
-        let (cut_plan, cut_positions) = if matches!(extent, Extent::Bare | Extent::AfterCommand { .. }) && can_be_bare {
-            bare_round(plan, faults, &positions, extent)
+        let (cut_plan, cut_positions) = if extent == Extent::Bare && can_be_bare {
+            bare_round(plan, faults, &positions)
         } else if extent != Extent::Prefix && !has_rounds {
             let alone = faults.plan_with_only(index..=index);
             let is_fault = |position: &usize| !alone.steps[*position].action.step_kind().is_passive();
@@ -161,7 +146,6 @@ fn bare_round(
     plan: &Plan<Installed>,
     faults: &InjectedFaults<'_>,
     suspects: &[usize],
-    extent: Extent,
 ) -> (Plan<Installed>, Vec<usize>) {
     let kind = |position: usize| plan.steps[position].action.step_kind();
     let after = |step: usize| When::After { step: step as u64, wait: Nanos::ZERO };
@@ -174,16 +158,12 @@ fn bare_round(
     let mut earlier = (0..first).rev().take_while(|position| kind(*position) != StepKind::Check);
     let command = earlier.find(|position| matches!(kind(*position), StepKind::Admin | StepKind::Upgrade));
     let leading = awaited.filter(|position| !kind(*position).is_passive()).or(command);
-    let (leading, event, later_writes) = match extent {
-        Extent::AfterCommand { command, .. } => (Some(command), None, WRITES_AFTER_COMMAND),
-        _ => (leading, event, 0),
-    };
 
     let mut steps = vec![Step { when: When::At(Nanos::ZERO), action: work(BARE_WRITES) }];
     if let Some(leading) = leading {
         steps.push(Step { when: after(steps.len()), action: faults.resolved_action(leading) });
         if event.is_none() {
-            steps.push(Step { when: after(steps.len()), action: work(later_writes) });
+            steps.push(Step { when: after(steps.len()), action: work(0) });
         }
     }
     if leading.is_none() && event.is_none() && kind(first) == StepKind::PowerLoss {
@@ -195,11 +175,7 @@ fn bare_round(
             Some(on) if *position == first => When::On(On { after: Some(start as u64), ..on.clone() }),
             _ => after(steps.len()),
         };
-        let mut action = faults.resolved_action(*position);
-        if let (Action::PowerLoss { draw, .. }, Extent::AfterCommand { draw: wanted, .. }) = (&mut action, extent) {
-            *draw = wanted;
-        }
-        steps.push(Step { when, action });
+        steps.push(Step { when, action: faults.resolved_action(*position) });
     }
     steps.push(Step { when: after(start), action: work(0) });
     if let Some(check) = plan.steps.iter().find(|step| step.action.step_kind() == StepKind::Check) {

@@ -191,7 +191,7 @@ fn shrink_starts_from_a_cut_with_another_symptom_and_shows_both() {
 }
 
 #[test]
-fn a_cut_keeps_the_earlier_command_that_created_the_lost_file() {
+fn a_short_cut_that_loses_the_same_file_stands_for_the_failure() {
     let system = format!(
         "[node.db]\ncommand = '''mkdir d && : >saved && sync; [ -s saved ] && [ ! -e d/a.inf ] && \
          {{ [ -e other ] && echo fatal late || echo fatal early; exit 1; }}\n\
@@ -200,19 +200,18 @@ fn a_cut_keeps_the_earlier_command_that_created_the_lost_file() {
         crate::folder::CLIENT
     );
     let actions = [
-        "'admin', name = 'save', node = 'db'",
-        "'work'",
-        "'check'",
         "'admin', name = 'other', node = 'db'",
         "'work'",
         "'check'",
+        "'admin', name = 'save', node = 'db'",
+        "'work'",
         "'power-loss', node = 'db', disk = 'posix', draw = 1",
         "'check'",
     ];
     let steps: String = (1..).zip(actions).map(|(step, it)| format!(", {{ after = {step}, do = {it} }}")).collect();
     let folder = Folder::new("").explaining();
     folder.write_plan(&system, &format!("{{ at = '0s', do = 'work', writes = 1 }}{steps}"));
-    let signs = [Prints("(confirmed by experiment)"), Prints("cut to 6 of the 9 steps"), Prints("exit: fatal early")];
+    let signs = [Prints("(confirmed by experiment)"), Prints("cut to 6 of the 8 steps"), Prints("exit: fatal early")];
     expect(folder.run(&["replay", "plan.toml"]), 1, &signs);
 }
 

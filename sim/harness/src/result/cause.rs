@@ -49,8 +49,6 @@ pub struct FileDamage {
     pub has_lost_data: bool,
     /// The pattern of the likeliest file, if a power loss took away all of it.
     pub lost_file: Option<String>,
-    /// The zero-based index of the admin command that probably created that file.
-    pub creating_step: Option<usize>,
     /// The zero-based index of the later restart after which the damage first showed.
     pub revealing_step: Option<usize>,
     /// The report lines with the step, its files, and the warnings about them.

@@ -123,11 +123,6 @@ impl Cluster {
         let written_before = costs.written_bytes;
         costs.add(&operation);
         machine.operation_bytes += costs.written_bytes - written_before + size_of::<Timed>() as u64;
-        if let Operation::Create { name, .. } | Operation::Rename { to: name, .. } = &operation
-            && self.wire.payloads.is_some()
-        {
-            machine.naming_times.push((at_ns, machine.file_names.name_path(name)));
-        }
         if operation.is_disk_error() {
             machine.disk_error_ns = Some(at_ns);
             if let Operation::Fault { inode, effect } = operation

@@ -33,8 +33,6 @@ pub(super) struct Host {
     pub removals: RecentRemovals,
     /// The time of each power loss, and the files that it changed. Only a run for a report fills this in.
     pub lost_files: Vec<(u64, Vec<(String, disks::FileLoss)>)>,
-    /// The time at which each file got its name, by a creation or a rename. Only a run for a report fills this in.
-    pub naming_times: Vec<(u64, String)>,
     /// The time, kind and file of each error that a disk fault caused. Only a run for a report fills this in.
     pub disk_errors: Vec<(u64, crate::kernel::fault::Effect, String)>,
 }
@@ -54,7 +52,6 @@ impl Cluster {
             file_names: FileNames::default(),
             removals: RecentRemovals::default(),
             lost_files: Vec::new(),
-            naming_times: Vec::new(),
             disk_errors: Vec::new(),
         });
         self.install_disk(host, Disk::new(0), &Remover::OtherDisk)?;

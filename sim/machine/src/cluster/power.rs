@@ -59,14 +59,6 @@ impl Cluster {
         loss.map_or(&[], |(_, files)| files)
     }
 
-    /// Returns the last time up to `until_ns` at which a file was created at `path`, or renamed to it. That is known
-    /// only after [`Cluster::keep_payloads`].
-    #[doc(hidden)]
-    pub fn naming_time_ns(&self, host: HostId, path: &str, until_ns: u64) -> Option<u64> {
-        let mut times = self.hosts[host as usize].naming_times.iter();
-        times.rfind(|(at_ns, named)| *at_ns <= until_ns && named == path).map(|(at_ns, _)| *at_ns)
-    }
-
     /// Returns the path of the file that the latest operation on a machine's disk changed, if it changed one.
     #[doc(hidden)]
     pub fn last_changed_path(&self, host: HostId) -> Option<String> {

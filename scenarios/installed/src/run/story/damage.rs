@@ -10,7 +10,6 @@ use harness::{
     recorder::Record,
     result::cause::{Cause, FileDamage},
 };
-use machine::cluster::HostId;
 
 use super::{
     Fault, StoryLine, TERMINATING_STEPS, effective_faults,
@@ -123,7 +122,6 @@ pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
             has_direct_clue: damage.clues.are_direct(),
             has_lost_data: damage.files.iter().any(|file| matches!(file.effect, Effect::Lost(_))),
             lost_file: damage.files.first().filter(|file| file.is_gone()).map(AffectedFile::pattern),
-            creating_step: damage.creating_command(core, &faults),
             revealing_step: damage.revealing_restart(&faults, &warnings, item_suspect).map(|fault| fault.position),
             lines: lines.map(|line| line.format(core.faults_began_ns())).collect(),
         });
@@ -253,14 +251,6 @@ impl Damage<'_> {
         let fault = self.fault.action.step_kind().as_str().to_owned();
         let machine = core.machine_kind(self.node).to_string();
         (self.is_first_file_named || !has_rival).then_some(Cause { fault, machine, place })
-    }
-
-    /// If the first file is gone, returns the position of the last admin command that began before it got its name.
-    fn creating_command(&self, core: &Core<'_>, faults: &[Fault]) -> Option<usize> {
-        let file = self.files.first().filter(|file| file.is_gone())?;
-        let named_ns = core.cluster.naming_time_ns(self.node as HostId, &file.path, self.fault.at_ns)?;
-        let is_earlier_command = |it: &&Fault| it.at_ns <= named_ns && matches!(it.action, Action::Admin { .. });
-        faults.iter().rfind(is_earlier_command).map(|command| command.position)
     }
 
     /// Returns the later restart of the same machine after which the damage first showed: the one after which the item

@@ -159,8 +159,7 @@ impl<'a> Experiments<'a, '_> {
         let revealing = self.failed_command(index).or(revealing);
         let last = self.faults.suspects[0];
         let is_revealed_by_command = self.faults.damaging == Some(index) && last > index && self.is_command(last);
-        let creating_step = self.damage(index).and_then(|damage| damage.creating_step);
-        cuts::attempts(revealing.or(is_revealed_by_command.then_some(last)), creating_step)
+        cuts::attempts(revealing.or(is_revealed_by_command.then_some(last)))
             .into_iter()
             .find_map(|(extent, revealing)| self.test_cut(index, extent, revealing))
     }

@@ -28,7 +28,7 @@ pub fn damaging_fault(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candida
     let revealing = damage.and_then(|damage| faults.index_of(damage.revealing_step?));
 
     let mut candidates = Vec::new();
-    for (extent, revealing) in cuts::attempts(revealing, damage.and_then(|damage| damage.creating_step)) {
+    for (extent, revealing) in cuts::attempts(revealing) {
         let cut = Cut::new(plan, &faults, damaging, extent, revealing);
         candidates.push(("cut down to the damaging fault".to_owned(), cut.plan));
     }

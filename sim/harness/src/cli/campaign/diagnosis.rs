@@ -69,7 +69,7 @@ pub fn diagnose(
 /// If the run points to a damaged or lost file, tests that guess. Returns the cut plan if it confirms the cause, even
 /// with another symptom.
 pub fn confirmed_cut(pool: &Pool, plan: &AnyPlan, result: &RunResult) -> io::Result<Option<CutPlan>> {
-    if !result.likeliest_damage().is_some_and(|damage| damage.has_direct_clue || damage.creating_step.is_some()) {
+    if !result.likeliest_damage().is_some_and(|damage| damage.has_direct_clue || damage.lost_file.is_some()) {
         return Ok(None);
     }
     let done = FinishedJob::new(0, result.clone(), String::new());
