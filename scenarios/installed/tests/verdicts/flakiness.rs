@@ -145,6 +145,18 @@ class Slow(unittest.TestCase):
             quick = lambda: (began.set(), os.listdir('.'), order.append(1))
             together(quick, lambda: (began.wait(), [os.stat('.') for _ in range(15000)], order.append(2)))
             self.assertEqual(order, [1, 2])
+class Tight(unittest.TestCase):
+    def test(self):
+        for _ in range(20):
+            began = time.time()
+            together(lambda: os.stat('.'))
+            self.assertTrue(time.time() - began < 0.0015 or 'reenact' not in os.uname().release)
+class Early(unittest.TestCase):
+    def test(self):
+        for _ in range(60):
+            done, results = threading.Event(), []
+            threading.Thread(target=lambda: (done.set(), results.append(1))).start()
+            self.assertTrue(done.wait() and results or 'reenact' not in os.uname().release)
 ";
 
 /// Tests a class of [`CAUSES`] with a seed that breaks it.
@@ -169,6 +181,14 @@ fn a_race_that_needs_a_long_delay_has_its_line_and_is_not_tolerated() {
     assert!(case["why"].to_string().contains("jobs.py:17") && case["delay_ns"].as_u64() > Some(1_000_000), "{case}");
     assert!(case["why"].to_string().contains("it fails at jobs.py:19"), "{case}");
     expect(folder.line("run tolerant.toml --seed 2"), 1, &[]);
+}
+
+#[test]
+fn a_race_gets_a_hint_if_its_stalls_may_have_added_up_to_a_timeout() {
+    for (class, has_hint) in [("Tight", true), ("Early", false)] {
+        let case = &expect(study(class, 2).1, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];
+        assert_eq!(case["why"].to_string().contains("stretched timeouts"), has_hint, "{case}");
+    }
 }
 
 #[test]

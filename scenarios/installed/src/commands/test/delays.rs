@@ -39,6 +39,9 @@ pub fn diagnose(
         }
         if diagnosis.delay > Some(Nanos::ZERO) {
             clauses.extend(describe_python_lines(&reruns, &shortest, fingerprint));
+            if reruns.may_be_short_timeout(&shortest, fingerprint) {
+                clauses.push("it passed with stretched timeouts, so one of those may just be too short".to_owned());
+            }
         }
         diagnosis.why = Some(clauses.join("; ")).filter(|why| !why.is_empty());
     }

@@ -42,7 +42,7 @@ const SPARE_TIME: Nanos = Nanos::secs(1);
 /// The length that the longest delay has on a slowed clock.
 const SLOW_CLOCK_DELAY: Nanos = Nanos(100_000);
 
-/// The factor by which the clock is slowed if a larger one gives no result.
+/// The factor by which the clock is slowed for delays that are barely long enough to cause the failure.
 const MILD_SLOWDOWN: u64 = 8;
 
 /// The knobs that limit how long a thread is held up.
@@ -126,6 +126,17 @@ impl<'a> Reruns<'a> {
         let mut plan = self.plan.clone();
         let diagnosis = Experiment { reruns: self, fingerprint, case, variants }.diagnose(&mut plan);
         (if interrupt::happened() { Diagnosis::new(Cause::Inconclusive) } else { diagnosis }, plan)
+    }
+
+    /// Whether a failure that short delays cause disappears on a slowed clock. The delays may then have added up to a
+    /// short timeout. That is only a hint, because a slowed clock also changes when runtimes switch threads.
+    pub fn may_be_short_timeout(&self, plan: &TestPlan, fingerprint: &str) -> bool {
+        let has_short_delays = with_delay_limit(plan, RACE_DELAY_MAX).knobs == plan.knobs;
+        has_short_delays
+            && (0..CONFIRMATIONS).all(|variant| {
+                let slowed = slowed(plan, MILD_SLOWDOWN, variant);
+                !self.fails(&slowed, fingerprint) && !self.result(&slowed).verdict.class.is_void()
+            })
     }
 
     /// Returns the result of a variant of the plan.
@@ -270,11 +281,6 @@ impl Experiment<'_> {
     fn diagnose_with_slow_clock(&self, longest: &TestPlan, shortest: &TestPlan, undelayed: &TestPlan) -> Option<Cause> {
         let longest_ns = DELAY_KNOBS.iter().map(|knob| longest.knobs.get(*knob).0).max().unwrap_or(0);
         let factor = longest_ns.div_ceil(SLOW_CLOCK_DELAY.0).clamp(1, knobs::SLOWDOWN_MAX);
-        let slowed = |plan: &TestPlan, factor: u64, variant: u64| {
-            let mut plan = reseeded(plan, knobs::THREAD_SEED, variant);
-            plan.knobs.set(knobs::SLOW_CLOCK, factor);
-            plan
-        };
         let first_problem = |plan: &TestPlan, factor: u64| {
             (0..self.variants - 1).map(|variant| slowed(plan, factor, variant)).find(|plan| !self.passes(plan))
         };
@@ -386,6 +392,13 @@ fn with_delay_limit(plan: &TestPlan, limit: Nanos) -> TestPlan {
             plan.knobs.set(knob, limit);
         }
     }
+    plan
+}
+
+/// Returns the plan with a clock that is `factor` times slower, and with this variant of the order of threads.
+fn slowed(plan: &TestPlan, factor: u64, variant: u64) -> TestPlan {
+    let mut plan = reseeded(plan, knobs::THREAD_SEED, variant);
+    plan.knobs.set(knobs::SLOW_CLOCK, factor);
     plan
 }
 
