@@ -168,6 +168,22 @@ fn a_command_that_reads_a_damaged_file_only_reveals_the_damage() {
 }
 
 #[test]
+fn a_restart_that_loses_a_write_points_to_the_earlier_lost_file() {
+    // The server drops its last writes at the third start if the power loss took away a file in `d`.
+    let system = format!(
+        "[node.db]\ncommand = '''echo >>starts; mkdir d && sync && touch d/1 d/2 d/3 d/4; sync starts\n\
+         [ $(wc -l <starts) = 3 -a $(ls d | wc -l) != 4 ] && sed -i '$d' log && sed -i '$d' log\n\
+         exec /here/keeper serve log'''\n{}",
+        crate::folder::CLIENT.replace("time = \"10s\"", "time = '2s'\nrecovery = '1s'")
+    );
+    let steps = "{ at = '200ms', do = 'power-loss', node = 'db', disk = 'posix', draw = 1, down = '10ms' }, \
+        { at = '1900ms', do = 'kill', node = 'db' }";
+    let folder = Folder::new("").explaining();
+    folder.write_plan(&system, steps);
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("may only reveal earlier damage"), Prints("db): `d/")]);
+}
+
+#[test]
 fn disk_errors_in_two_files_are_two_entries() {
     let system = "[node.db]\nready = 'true'\ncommand = '''for f in a.inf b.inf; do sleep 3; echo 1 2>&- >$f; done\n\
         sleep 3; [ -s a.inf -a -s b.inf ] || echo BROKEN; exec sleep 1d'''\n[run]\ntime = '12s'\nalarms = ['BROKEN']\n";

@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 
 use harness::{Body, plan::Nanos, result::cause::Place};
-use machine::{cluster::HostId, disk::FileLoss, kernel::fault::Effect as DiskEffect};
+use machine::{
+    cluster::HostId,
+    disk::FileLoss,
+    kernel::{failable::Failable, fault::Effect as DiskEffect},
+};
 
 use super::{Fault, TERMINATING_STEPS};
 use crate::{
@@ -188,6 +192,9 @@ impl AffectedFile {
             Effect::Lost(FileLoss::Tail { kept, length }) => format!("`{path}` keeps {kept} of {length} bytes"),
             Effect::Lost(FileLoss::Writes) => {
                 format!("`{path}` loses unsynced writes, which leaves old bytes or zeros")
+            }
+            Effect::FailedCall { call, .. } if call == Failable::Allocate.name() => {
+                format!("`{call}` of {path} of memory fails")
             }
             Effect::FailedCall { call, .. } => format!("`{call}` of `{path}` fails"),
             Effect::Corrupted(offset) => format!("`{path}` is corrupted at byte {offset}"),

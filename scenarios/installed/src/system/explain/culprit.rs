@@ -229,6 +229,9 @@ impl<'a> Experiments<'a, '_> {
             // After other faults, this one may only reveal their damage.
             None => self.cause_in_function(guilty.step).filter(|_| !cut.has_other_faults()),
         };
+        if damage.is_none() && extent == Extent::Prefix {
+            guilty.lines.extend(self.describe_earlier_losses(index));
+        }
         diagnosis.guilty = Some(guilty);
         if !cut.has_other_faults() && !self.is_command(index) {
             diagnosis.control = Some(control.verdict);
@@ -383,6 +386,17 @@ impl<'a> Experiments<'a, '_> {
         }
         let step = damage.map_or(first_step(index), |damage| damage.step);
         GuiltyStep { step, revealing_step: revealing.map(first_step), cause: None, lines }
+    }
+
+    /// Returns the report lines about the latest power losses that changed files before this fault. A server that
+    /// appends behind a torn record, for example, loses those writes only at its next restart.
+    fn describe_earlier_losses(&self, index: usize) -> Vec<String> {
+        let losses = (0..index).rev().filter_map(|earlier| self.damage(earlier)).filter(|damage| damage.has_lost_data);
+        let mut lines: Vec<String> = losses.take(GUESSES_MAX).flat_map(|damage| damage.lines.clone()).collect();
+        if !lines.is_empty() {
+            lines.insert(0, "this step may only reveal earlier damage (a guess):".to_owned());
+        }
+        lines
     }
 
     /// Names the steps of a fault, as in `step 3` or `steps 3, 4`.

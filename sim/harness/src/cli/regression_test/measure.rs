@@ -12,7 +12,10 @@ use super::{MISS_CHANCE, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_in_ord
 use crate::{
     any::{AnyPlan, StrongerPlan},
     cli::{
-        campaign::pool::{FinishedJob, Pool},
+        campaign::{
+            interrupt,
+            pool::{FinishedJob, Pool},
+        },
         fix_confidence::Sightings,
         output::{self, any_failure, counted},
         regression_plan::{RegressionPlan, may_hide_failure},
@@ -126,7 +129,9 @@ pub fn measure(
 /// Returns the line that tells the user how reliable the regression test is.
 pub fn summary_line(test: Option<&MeasuredTest>) -> String {
     let Some(test) = test else {
-        return "no time was left to measure the failure rate; --budget gives more time\n".to_owned();
+        let remedy =
+            if interrupt::happened() { "shrink again before you fix the bug" } else { "--budget gives more time" };
+        return format!("no time was left to measure the failure rate; {remedy}\n");
     };
     let subject = if test.stronger.is_some() { "a stronger variant of the plan" } else { "the plan" };
     let rate = format!("{subject} fails with {} of {}", test.failed.len(), counted(test.seeds, "other seed"));
