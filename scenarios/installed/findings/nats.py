@@ -20,14 +20,16 @@ class Connection:
         self.socket = socket.create_connection((node, 4222), timeout=timeout)
         self.file = self.socket.makefile("rb")
         self.file.readline()
-        self.send(b'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\nSUB answer 1\r\n')
+        # With a shared subject, one client would receive the acknowledgements of another.
+        self.inbox = b"answer." + os.urandom(8).hex().encode()
+        self.send(b'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\nSUB %s 1\r\n' % self.inbox)
 
     def send(self, data):
         self.socket.sendall(data)
 
     def ask(self, subject, data=b""):
         """Publishes a message, and returns the answer as JSON."""
-        self.send(b"PUB %s answer %d\r\n%s\r\n" % (subject.encode(), len(data), data))
+        self.send(b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), self.inbox, len(data), data))
         while line := self.file.readline().split():
             if line[0] == b"PING":
                 self.send(b"PONG\r\n")
