@@ -72,6 +72,7 @@ mod failures;
 mod file_copies;
 mod files;
 mod futex;
+mod large_maps;
 mod libraries;
 pub mod limits;
 pub mod lookups;

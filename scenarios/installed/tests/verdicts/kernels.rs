@@ -115,3 +115,22 @@ fn the_copy_of_a_project_keeps_hard_links() {
     let (status, output) = folder.run(&["test", "--seed", "1", "--", "test one/file -ef other"]);
     assert_eq!(status, 0, "{output}");
 }
+
+/// Succeeds if a large mapping of a tmpfs file is aligned as it would be on ext4.
+const LARGE_MAP: &str = r#"
+#define _GNU_SOURCE
+#include <sys/mman.h>
+int main(void) {
+    char *start = mmap(0, 5 << 20, PROT_READ, MAP_PRIVATE, memfd_create("", 0), 4096);
+    return (unsigned long) start % (2 << 20) != 4096;
+}
+"#;
+
+#[test]
+fn the_address_of_a_large_mapping_does_not_depend_on_its_file_system() {
+    let folder = Folder::new("test.command = './map'");
+    folder.write("map.c", LARGE_MAP);
+    compile(&folder, "cc", &["-o", "map", "map.c"]);
+    let (status, output) = folder.run(&["run", "system.toml", "--seed", "1"]);
+    assert_eq!(status, 0, "{output}");
+}

@@ -16,7 +16,7 @@
 use core::ops::Range;
 
 use super::{
-    limits,
+    large_maps, limits,
     shared::{self, SlotTable},
     stat,
 };
@@ -117,7 +117,8 @@ pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: 
         raise_real_data_limit(length)?;
     }
 
-    let address = task.forward()?;
+    let address =
+        large_maps::map_aligned(task, requested, protection, flags, fd, offset).map_or_else(|| task.forward(), Ok)?;
     // SAFETY: the kernel has just given this address to the program.
     let start = unsafe { Ptr::from_address(address) };
 

@@ -88,6 +88,8 @@ fixes! {
     ProcAccessMode => 4;
     /// `/proc/PID/maps` shows the shim's anonymous memory as inaccessible.
     HiddenShimMemory => 4;
+    /// The address of a large file mapping does not depend on the host's file system.
+    AlignedMaps => 4;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
