@@ -44,7 +44,11 @@ struct Server<'a> {
 }
 
 pub fn serve(file: &str, switch: &str) -> io::Result<()> {
-    let known = fs::read_to_string(file);
+    let known = match fs::read_to_string(file) {
+        // A failed call says nothing about the log, so the server must not start without it.
+        Err(error) if error.raw_os_error().is_some() && error.kind() != io::ErrorKind::NotFound => return Err(error),
+        known => known,
+    };
     let is_restarted = known.is_ok();
     // The last line is incomplete if the power went while it was written.
     let known = known.unwrap_or_default();
