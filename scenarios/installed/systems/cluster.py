@@ -70,7 +70,7 @@ def views() -> None:
             ask(member, "CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER SHARDS")
 
 
-def reshard() -> None:
+def reshard(setslot_options: str = "") -> None:
     """Moves a slot with keys, as the specification of the cluster describes it."""
     fcntl.flock(os.open("/tmp/lock", os.O_CREAT), fcntl.LOCK_EX)
     if any("[" in ask(node, "CLUSTER NODES") for node in MEMBERS):
@@ -81,12 +81,12 @@ def reshard() -> None:
     primaries = lasting_primaries(host)
     [source] = [node for node in primaries if "myself" in node["flags"]]
     target = [node for node in primaries if node is not source][SEED // 3 % 2]
-    ask(target["host"], f"CLUSTER SETSLOT {slot} IMPORTING {source['id']}")
-    ask(host, f"CLUSTER SETSLOT {slot} MIGRATING {target['id']}")
+    ask(target["host"], f"CLUSTER SETSLOT {slot} IMPORTING {source['id']}{setslot_options}")
+    ask(host, f"CLUSTER SETSLOT {slot} MIGRATING {target['id']}{setslot_options}")
     while keys := ask(host, f"CLUSTER GETKEYSINSLOT {slot} 1"):
         ask(host, f"MIGRATE {target['host']} 6379 {keys[0]} 0 {PATIENCE * 1000 // 2}")
     for node in [target, source]:
-        ask(node["host"], f"CLUSTER SETSLOT {slot} NODE {target['id']}")
+        ask(node["host"], f"CLUSTER SETSLOT {slot} NODE {target['id']}{setslot_options}")
 
 
 def agreed_reshard() -> None:
@@ -99,7 +99,8 @@ def agreed_reshard() -> None:
     fcntl.flock(os.open("/tmp/turn", os.O_CREAT), fcntl.LOCK_EX)
     while len(set(map(view, MEMBERS))) > 1:
         time.sleep(0.1)
-    reshard()
+    # By default, valkey gives up after waiting two seconds for a replica, which later applies the command alone.
+    reshard(f" TIMEOUT {PATIENCE * 1000 // 2}" if "valkey_version" in info(NODE) else "")
 
 
 def failover() -> None:

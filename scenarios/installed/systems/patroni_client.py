@@ -9,10 +9,12 @@ import psycopg2
 import reenact
 
 PRIMARY = "host=pg-1,pg-2 user=postgres target_session_attrs=read-write connect_timeout=2 tcp_user_timeout=3000"
+# Without keepalives, a query waits forever if its connection is silently dropped.
+KEEPALIVES = "keepalives_idle=1 keepalives_interval=1"
 
 
 def query(statement: str, *values: str) -> object:
-    with closing(psycopg2.connect(PRIMARY)) as connection:
+    with closing(psycopg2.connect(f"{PRIMARY} {KEEPALIVES}")) as connection:
         connection.autocommit = True
         cursor = connection.cursor()
         cursor.execute(statement, values)

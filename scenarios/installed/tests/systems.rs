@@ -261,8 +261,8 @@ fn etcd_is_linearizable_with_snapshots_and_compactions() {
 fn etcd_that_forgets_its_data_loses_a_write() {
     let broken =
         System::safe("etcd.snapshots").with("node.etcd.count = 1\nnode.etcd.command = 'rm -rf data; $ORIGINAL'");
-    // After a restore, another checker would notice the loss first.
-    let broken = broken.with("remove = ['admin.restore']");
+    // After a restore or with a learner, another checker would notice the loss first.
+    let broken = broken.with("remove = ['admin.restore', 'admin.add-learner', 'admin.add-and-remove', 'node.learner']");
     let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['kill']").without_recordings();
     broken.loses_a_write("faults --seed 1");
 }
@@ -296,18 +296,24 @@ fn the_compose_file_of_etcd_is_linearizable() {
 
 #[test]
 fn nats_keeps_writes_through_kills() {
-    System::safe("nats").keeps_writes("--seed 1");
+    expect(&mut System::safe("nats.single").run("--seed 1"), 0, &["`acknowledged` checked"]);
+}
+
+#[test]
+fn nats_replicas_agree_after_leader_changes() {
+    System::safe("nats").without_recordings().keeps_writes("step-down --seed 1");
 }
 
 #[test]
 fn nats_that_forgets_its_messages_loses_a_write() {
-    let broken = System::safe("nats").with("node.nats.command = 'rm -rf data/jetstream/*/streams/S/msgs; $ORIGINAL'");
+    let broken =
+        System::safe("nats.single").with("node.nats.command = 'rm -rf data/jetstream/*/streams/S/msgs; $ORIGINAL'");
     broken.with("remove = ['workload.log']").without_recordings().loses_a_write("faults --seeds 1..8");
 }
 
 #[test]
 fn nats_must_keep_the_stream_of_an_interrupted_command() {
-    let broken = System::safe("nats").with("node.nats.count = 1\nrun.recovery = '10s'");
+    let broken = System::safe("nats.single").with("run.recovery = '10s'");
     let broken = broken.with("node.nats.command = 'rm -rf data/jetstream/*/streams/T*/msgs; $ORIGINAL'");
     let steps = [
         "{ at = '1s', do = 'admin', name = 'mirror' }",
@@ -388,7 +394,7 @@ fn nats_still_loses_confirmed_messages() {
 #[test]
 #[ignore = "night: it replays a bug of another program"]
 fn partitions_still_make_nats_lose_a_write() {
-    // Each file that Python reads changes the times, so no seed meets the race on every host. One in seven does.
+    // Each file that Python reads changes the times, so no seed meets the race on every host.
     let file = "nats-copies-differ.toml";
     let mut runs = (1..=60).map(|seed| replay(file, &["--seeds", &format!("{seed}..{seed}")]));
     shows_its_cause(file, runs.find(|run| !run.status.success()).expect("one of the seeds fails"));
