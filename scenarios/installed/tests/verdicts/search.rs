@@ -220,7 +220,8 @@ fn random_plans_can_do_without_each_part_of_the_search() {
     let parts: [(&str, Sign); 9] = [
         ("aimed-faults", |plan| plan.contains("do = \"check\"")),
         ("slow-syncs", |plan| plan.contains("sync-time")),
-        ("composed-faults", |plan| plan.contains("in = \"pause\"")),
+        // Outside rotations, only a fault that underlies a whole round needs healing.
+        ("composed-faults", |plan| plan.contains("do = \"heal\"") && !plan.contains("overtime")),
         ("pairs", |plan| plan.contains("fact = \"file-synced\", node = ")),
         ("rotations", |plan| plan.contains("overtime")),
         ("idling", |plan| plan.contains("do = \"idle\"")),
