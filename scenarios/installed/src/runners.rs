@@ -11,12 +11,14 @@
 //! | `cases` | accumulates the parsed outcomes of one test program's cases |
 //! | `results` | decides from those outcomes and the exit statuses what failed |
 //! | `report` | holds that conclusion, and selects the output to show for a failure |
+//! | `python_frames` | finds the project's source lines in Python's stacks |
 //! | `selection` | makes a runner run only some cases, or shuffle them |
 //! | `summaries` | spots a failure in the output of a runner that could not be asked for results |
 
 mod cases;
 mod junit;
 mod lines;
+pub mod python_frames;
 mod report;
 mod results;
 mod selection;

@@ -6,11 +6,9 @@
 //! | `compile` | compiles Go and Rust tests on the host, once for all seeds |
 //! | `bytecode` | lets Python compile the project's modules once for all seeds |
 //! | `baseline` | runs the test without the simulation, for comparison |
-//! | `python_frames` | finds the project's source lines in Python's stacks |
 //! | `sharing` | records which instructions access shared memory, so that most seeds stall threads only there |
 
 pub mod baseline;
 pub mod bytecode;
 pub mod compile;
-pub mod python_frames;
 pub mod sharing;

@@ -71,6 +71,20 @@ fn a_date_in_the_file_holds_unless_the_time_may_vary() {
 }
 
 #[test]
+fn a_saved_plan_keeps_its_time_of_day_if_the_file_no_longer_varies_it() {
+    let folder = project("[ $(date +%H%M) = 0000 ]");
+    let system = "run.date = 2030-01-01\ntest.command = 'sh check.sh'\n";
+    folder.write("fixed.toml", system);
+    folder.write("varied.toml", &format!("{system}test.vary-time = true"));
+    expect(folder.line("run varied.toml --seed 1"), 1, &[]);
+    let kept = "target/reenact/faults-1.toml";
+    expect(folder.line(&format!("replay {kept} --system fixed.toml --seeds 5..6")), 1, &[]);
+    expect(folder.run(&["confirm", kept, "--system", "fixed.toml", "--old", "."]), 1, &[Prints("not fixed")]);
+    folder.write("check.sh", "date");
+    expect(folder.line(&format!("replay {kept} --system fixed.toml")), 0, &[]);
+}
+
+#[test]
 fn known_tolerates_a_timing_assumption_but_not_a_case_that_is_stuck() {
     let late = with_jobs("Late");
     expect(late.line("run strict.toml --seed 4"), 1, &[]);

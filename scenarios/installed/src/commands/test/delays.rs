@@ -14,7 +14,8 @@ use harness::{
 };
 
 use crate::{
-    run::{self, controls::flakiness::Reruns, test::python_frames, used::RunNotes},
+    run::{self, controls::flakiness::Reruns, used::RunNotes},
+    runners::python_frames,
     spec::{Installed, knobs},
 };
 

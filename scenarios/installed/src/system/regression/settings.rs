@@ -82,8 +82,8 @@ impl ChangeContext<'_> {
             ["rerun", ..] | ["test", "shuffle"] => true,
             // Like `known` itself, this cannot hide the failure unnoticed.
             ["test", test::OLD_KNOWN_RULES] => true,
-            // More start times cannot hide anything.
-            ["test", test::VARY_TIME] if current.test.as_ref().is_some_and(|test| test.varies_time) => true,
+            // The plan keeps its start time in a knob.
+            ["test", test::VARY_TIME] => true,
             // An additional check cannot hide anything, and neither can a client for a plan that had no operations.
             ["client", "read" | "dump" | "verify" | "copies"] if is_added => true,
             ["client", ..] if is_added && !plan.setup.client.has_program() && plan_workload.is_none() => true,

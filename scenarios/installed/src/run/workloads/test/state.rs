@@ -29,9 +29,10 @@ use crate::{
     run::{
         core::{Core, Stop, fail},
         parts::programs::Programs,
-        test::python_frames,
     },
-    runners::{self, ResultCollector, ResultsError, Runner, TestCommands, TestReport, clean_output_line},
+    runners::{
+        self, ResultCollector, ResultsError, Runner, TestCommands, TestReport, clean_output_line, python_frames,
+    },
     spec::{Installed, secrets::Mask, test},
 };
 
