@@ -209,7 +209,7 @@ fn shuffling_finds_the_earlier_case_and_removing_the_failing_one_is_no_fix() {
 fn seeds_run_beside_a_slow_baseline_and_start_again_if_it_finds_a_difference() {
     let plan = "target/reenact/faults-1.toml";
     let run = |cases: &str| {
-        let folder = with_cases(&format!("{SIMULATED} && sleep 25; check sound true; {cases}"));
+        let folder = with_cases(&format!("{SIMULATED} && sleep 18; check sound true; {cases}"));
         let found = folder.run(&["test", "--seeds", "1..2", "--results", "-", "--", "sh check.sh"]);
         (folder, found)
     };

@@ -425,7 +425,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
             bar.set_message(format!("{} failed", results.failures.len()));
         }
         // While this guard lives, other threads abort the preliminary runs with which they generate further plans.
-        // A test has none, and its baseline must finish.
+        // That would also abort a test's baseline, which must finish.
         cancellation = (stops && !is_test).then(interrupt::Cancellation::begin);
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
