@@ -160,14 +160,16 @@ fn searches_that_share_their_runs_find_what_separate_searches_find() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let findings = |jobs: &str| {
         let mut args = vec!["defects", "--bases", "1", "--json", "--jobs", jobs];
-        args.extend(["tikv-994", "tikv-4716", "tikv-18030"].iter().flat_map(|defect| ["--defect", defect]));
+        args.extend(
+            ["tikv-994", "tikv-4716", "tikv-18030", "tikv-9728"].iter().flat_map(|defect| ["--defect", defect]),
+        );
         let json: serde_json::Value = serde_json::from_str(&stdout(&reenact(folder.path(), &args), 0)).expect("JSON");
         let rows = json["rows"].as_array().expect("a list").iter();
         rows.map(|row| row["searches"][0]["found"].clone()).collect::<Vec<_>>()
     };
     let shared = findings("1");
-    assert_eq!(shared.iter().filter(|found| found.is_object()).count(), 3, "{shared:?}");
-    assert_eq!(shared, findings("3"));
+    assert_eq!(shared.iter().filter(|found| found.is_object()).count(), 4, "{shared:?}");
+    assert_eq!(shared, findings("4"));
 }
 
 #[test]

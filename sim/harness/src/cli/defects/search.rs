@@ -131,16 +131,18 @@ pub(super) fn search_for_defects(
 /// Runs a plan once for each defect, with only that defect enabled, and returns the results in the same order.
 ///
 /// Some systems can share work between the runs for several defects, which is faster. A single defect has nothing to
-/// share, so it always gets an ordinary run.
+/// share, so it always gets an ordinary run. So does one whose shared run fails, because a finding must replay, and the
+/// store disables some checkers only if the plan itself names a defect.
 fn run_with_each_defect(plan: &AnyPlan, defects: &[String]) -> anyhow::Result<Vec<Tried>> {
-    if defects.len() > 1
-        && let Some(runs) = plan.system.typed.try_defects(plan, defects)
-    {
-        return Ok(runs);
-    }
+    let shared = if defects.len() > 1 { plan.system.typed.try_defects(plan, defects) } else { None };
+    let mut shared = shared.into_iter().flatten();
 
     let mut runs = Vec::new();
     for defect in defects {
+        if let Some(run) = shared.next().filter(|run| !run.verdict.class.is_violation()) {
+            runs.push(run);
+            continue;
+        }
         let plan = AnyPlan { defects: vec![defect.clone()], ..plan.clone() };
         let (result, cpu_seconds) = with_cpu_seconds(|| plan.system.backend.run(&plan, &RunOptions::default(), None))?;
         runs.push(Tried { verdict: result.verdict, cpu_seconds });
