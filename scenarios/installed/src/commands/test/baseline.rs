@@ -136,6 +136,7 @@ pub fn compare(
     first: UndelayedRun,
     first_wall_time: Duration,
     run_timeout: Duration,
+    on_native_end: impl FnOnce(),
 ) -> Comparison {
     let test = system.test.as_ref().expect("the system file has a test");
     let mut runs = vec![first];
@@ -146,7 +147,9 @@ pub fn compare(
         return comparison;
     }
 
-    match NativeRun::run(&runs[0], test, first_wall_time) {
+    let native = NativeRun::run(&runs[0], test, first_wall_time);
+    on_native_end();
+    match native {
         Ok(native) => {
             // Narrow the suspects down to the cases that go wrong in every undelayed run.
             let mut suspects = runs[0].suspects(&native);

@@ -32,7 +32,8 @@ const HEAD_START: Duration = Duration::from_secs(10);
 pub struct Suite {
     /// The first use waits for the thread that compares the test with a native run.
     comparison: LazyLock<Comparison, Box<dyn FnOnce() -> Comparison + Send>>,
-    /// Nothing is sent on this channel, which closes when that thread ends.
+    /// Nothing is sent on this channel, which closes when the native run ends. The reruns after it are worth
+    /// waiting for, because they often end with a difference, and the seeds would then have to start again.
     ended: Mutex<mpsc::Receiver<()>>,
     system: SystemFile,
     /// Whether the first simulated run passed. Otherwise, only the comparison can say which failures the seeds ignore.
@@ -53,11 +54,10 @@ impl Suite {
         let compared = system.clone();
         let (running, ended) = mpsc::channel::<()>();
         let comparing = thread::spawn(move || {
-            let comparison = baseline::compare(&compared, first, started.elapsed(), run_timeout);
+            let comparison = baseline::compare(&compared, first, started.elapsed(), run_timeout, || drop(running));
             if !is_quiet {
                 comparison.baseline.announce();
             }
-            drop(running);
             comparison
         });
         let _ = ended.recv_timeout(HEAD_START);
