@@ -236,9 +236,13 @@ fn random_plans_can_do_without_each_part_of_the_search() {
         assert!(with_part.iter().any(|plan| sign(plan)), "no plan has {part}");
         assert_eq!(plans(&format!("['aimed-faults', '{part}']")).into_iter().find(|plan| sign(plan)), None, "{part}");
     }
-    for (part, step) in [("crash-points", "way = \"kill of "), ("checks", "do = \"check\"")] {
-        assert!(with_all.iter().any(|plan| plan.contains(step)), "no plan has {part}");
-        assert_eq!(plans(&format!("['{part}']")).into_iter().find(|plan| plan.contains(step)), None, "{part}");
+    let aimed_parts: [(&str, Sign); 2] = [
+        ("crash-points", |plan| plan.lines().any(|step| step.contains("path = ") && step.contains("do = \"kill\""))),
+        ("checks", |plan| plan.contains("do = \"check\"")),
+    ];
+    for (part, sign) in aimed_parts {
+        assert!(with_all.iter().any(|plan| sign(plan)), "no plan has {part}");
+        assert_eq!(plans(&format!("['{part}']")).into_iter().find(|plan| sign(plan)), None, "{part}");
     }
     assert_eq!(plans("['aimed-faults', 'flapping']").len(), 10);
     expect(run(&Folder::new(&format!("{SERVER}{RUN}without = 'rotation'")), &[]), 2, &[Prints("rotations")]);
