@@ -35,7 +35,7 @@ __attribute__((noinline)) void count_for_ever(void) {
 
 __attribute__((noinline)) void count_with_rare_calls(void) {
     for (volatile unsigned long count = 0;; count++) {
-        if (count % (1 << 24) == 0) getppid();
+        if (count % (1 << 28) == 0) getppid();
     }
 }
 
