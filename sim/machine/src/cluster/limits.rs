@@ -91,7 +91,7 @@ impl Cluster {
     fn standstill_error(&mut self) -> MachineError {
         let action = format!("{} stops the clock", self.describe_running_process());
         let seconds = self.progress.standstill().as_secs();
-        let location = last_seen_suffix(self.diagnose_loop());
+        let location = last_seen_suffix(self.diagnose_standstill());
         isolate::stop_all_others();
         let problem = format!(
             "it has computed for {seconds} CPU seconds{location}; computing takes no simulated time, so let it sleep if this \

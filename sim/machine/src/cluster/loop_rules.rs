@@ -5,18 +5,58 @@
 //! to run. If it still makes no system call, nothing is going to end its loop. The run has already failed at this
 //! point, so it doesn't matter that the interrupts depend on real time.
 
-use super::Cluster;
+use std::{thread, time::Duration};
+
+use super::{Cluster, limits::process_name_and_cpu_times};
 use crate::{
     ErrorContext as _, MachineError,
     kernel::schedule::{HARNESS, State},
     progress::EndlessLoop,
+    watchdog::STUCK_CPU_TIME,
 };
 
 /// The most times that the harness lets programs run while it checks whether a loop is endless. A time limit alone is
 /// not enough, because the simulated clock stands still while a thread waits for a response from the cluster's caller.
 const HARNESS_TURNS_MAX: u32 = 1_000_000;
 
+/// How often, and how many times, the harness looks whether a looping thread made a system call.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLLS_MAX: u32 = 3000;
+
 impl Cluster {
+    /// Diagnoses the loop of the running thread, which stops the clock but may make system calls now and then. The
+    /// experiment alone gives it too little CPU time to reach the next one on a slow host.
+    pub(super) fn diagnose_standstill(&mut self) -> Option<String> {
+        let described = self.describe_loop();
+        if self.limits.loop_patience_ns == 0 || !self.reaches_next_call() {
+            return self.diagnose_loop();
+        }
+        self.progress.endless_loop.insert(described).location.clone()
+    }
+
+    /// Lets the running thread continue undisturbed, and returns whether it made a system call in time.
+    fn reaches_next_call(&mut self) -> bool {
+        let schedule = &mut self.memory.kernel().schedule;
+        let slot = schedule.holder;
+        if slot == HARNESS {
+            return false;
+        }
+        let pid = schedule.processes[schedule.threads[slot as usize].process as usize].pid;
+        let cpu_time = || process_name_and_cpu_times(pid).map(|(_, [own_time, _])| own_time);
+        let Some(start) = cpu_time() else { return false };
+        // The thread's next system call clears this field.
+        schedule.looping_thread = Some(slot);
+        for _ in 0..POLLS_MAX {
+            thread::sleep(POLL_INTERVAL);
+            let schedule = &self.memory.kernel().schedule;
+            let is_computing = schedule.holder == slot && schedule.looping_thread.is_some();
+            if !is_computing || cpu_time().is_none_or(|now| now > start + STUCK_CPU_TIME) {
+                break;
+            }
+        }
+        self.memory.kernel().schedule.looping_thread.take().is_none()
+    }
+
     /// Checks whether the running thread, which computed for too long, is in an endless loop, and stores the result for
     /// [`Cluster::endless_loop`]. Returns the function and the file in which the thread was last interrupted, if known.
     pub(super) fn diagnose_loop(&mut self) -> Option<String> {
