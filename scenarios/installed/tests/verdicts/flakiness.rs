@@ -85,6 +85,19 @@ fn a_saved_plan_keeps_its_time_of_day_if_the_file_no_longer_varies_it() {
 }
 
 #[test]
+fn a_corpus_stays_red_if_the_file_no_longer_varies_the_time() {
+    let folder = project("[ $(date +%H%M) = 0000 ]");
+    let fuzz = |more: &str| {
+        folder.write("system.toml", &format!("run.date = 2030-01-01\ntest.command = 'sh check.sh'\n{more}"));
+        folder.run(&["fuzz", "system.toml", "--seeds", "1..2", "--no-shrink", "--new-build"])
+    };
+    expect(fuzz("test.vary-time = true"), 1, &[]);
+    expect(fuzz(""), 1, &[]);
+    folder.write("check.sh", "date");
+    expect(fuzz(""), 0, &[]);
+}
+
+#[test]
 fn known_tolerates_a_timing_assumption_but_not_a_case_that_is_stuck() {
     let late = with_jobs("Late");
     expect(late.line("run strict.toml --seed 4"), 1, &[]);
@@ -171,6 +184,20 @@ class Early(unittest.TestCase):
             done, results = threading.Event(), []
             threading.Thread(target=lambda: (done.set(), results.append(1))).start()
             self.assertTrue(done.wait() and results or 'reenact' not in os.uname().release)
+class Deadlock(unittest.TestCase):
+    def test(self):
+        one, other = threading.Lock(), threading.Lock()
+        def take(first, second):
+            with first:
+                len('a')
+                with second: pass
+        for _ in range(60 * ('reenact' in os.uname().release)):
+            together(lambda: take(one, other), lambda: take(other, one))
+class SlowAndPolls(Slow):
+    def tearDown(self):
+        end = time.time() + 0.002
+        while time.time() < end:
+            os.getppid()
 ";
 
 /// Tests a class of [`CAUSES`] with a seed that breaks it.
@@ -198,11 +225,25 @@ fn a_race_that_needs_a_long_delay_has_its_line_and_is_not_tolerated() {
 }
 
 #[test]
-fn a_race_gets_a_hint_if_its_stalls_may_have_added_up_to_a_timeout() {
-    for (class, has_hint) in [("Tight", true), ("Early", false)] {
-        let case = &expect(study(class, 2).1, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];
-        assert_eq!(case["why"].to_string().contains("stretched timeouts"), has_hint, "{case}");
+fn short_stalls_that_add_up_to_a_timeout_are_not_called_a_race() {
+    for (class, cause) in [("Tight", "inconclusive"), ("Early", "race")] {
+        let (folder, found) = study(class, 2);
+        expect(found, 1, &[Is("/test_cases/0/cause", cause)]);
+        expect(folder.line("run tolerant.toml --seed 2"), 1, &[]);
     }
+}
+
+#[test]
+fn a_deadlock_in_python_has_its_line() {
+    let case = &expect(study("Deadlock", 2).1, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];
+    assert!(case["why"].to_string().contains("it hangs at jobs.py:38"), "{case}");
+}
+
+#[test]
+fn a_race_is_not_tolerated_if_only_a_mildly_slowed_clock_has_a_result() {
+    let (folder, found) = study("SlowAndPolls", 2);
+    expect(found, 1, &[Is("/test_cases/0/cause", "inconclusive")]);
+    expect(folder.line("run tolerant.toml --seed 2"), 1, &[]);
 }
 
 #[test]

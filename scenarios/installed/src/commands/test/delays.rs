@@ -2,7 +2,7 @@
 //!
 //! A run has many stalls. Bisecting the time at which they stop finds the last one that the failure needs. Another run
 //! then asks Python for its stacks during that stall. That stall may merely align the threads, and some races need
-//! none, so the summary also names the line at which the case fails.
+//! none, so the summary also names the line at which the case fails or hangs.
 
 use std::{path::Path, time::Duration};
 
@@ -30,19 +30,21 @@ pub fn diagnose(
     let run = |plan: &_| run::run_experiment(plan, result, Some(run_timeout));
     let reruns = Reruns::new(plan, result, &run);
     let (mut diagnosis, shortest) = reruns.diagnose(fingerprint);
-    if diagnosis.cause == Cause::Race && diagnosis.why.is_none() {
-        let mut clauses = Vec::new();
+    let may_be_race = matches!(diagnosis.cause, Cause::Race | Cause::Inconclusive) && diagnosis.delay.is_some();
+    if may_be_race {
+        let mut clauses = Vec::from_iter(diagnosis.why.take());
         if let Some(failure) = result.failures.iter().find(|failure| failure.fingerprint == fingerprint)
             && let Ok(project) = Path::new(&plan.setup.directory).canonicalize()
             && let Some(line) = failing_python_line(&failure.quoted, &project)
         {
             clauses.push(format!("it fails at {line}"));
+        } else if result.verdict.fingerprint == fingerprint
+            && let Some(notes) = RunNotes::from_result(result).test.filter(|notes| !notes.python_lines.is_empty())
+        {
+            clauses.push(format!("it hangs at {}", notes.python_lines.join(" and ")));
         }
         if diagnosis.delay > Some(Nanos::ZERO) {
             clauses.extend(describe_python_lines(&reruns, &shortest, fingerprint));
-            if reruns.may_be_short_timeout(&shortest, fingerprint) {
-                clauses.push("it passed with stretched timeouts, so one of those may just be too short".to_owned());
-            }
         }
         diagnosis.why = Some(clauses.join("; ")).filter(|why| !why.is_empty());
     }

@@ -128,17 +128,6 @@ impl<'a> Reruns<'a> {
         (if interrupt::happened() { Diagnosis::new(Cause::Inconclusive) } else { diagnosis }, plan)
     }
 
-    /// Whether a failure that short delays cause disappears on a slowed clock. The delays may then have added up to a
-    /// short timeout. That is only a hint, because a slowed clock also changes when runtimes switch threads.
-    pub fn may_be_short_timeout(&self, plan: &TestPlan, fingerprint: &str) -> bool {
-        let has_short_delays = with_delay_limit(plan, RACE_DELAY_MAX).knobs == plan.knobs;
-        has_short_delays
-            && (0..CONFIRMATIONS).all(|variant| {
-                let slowed = slowed(plan, MILD_SLOWDOWN, variant);
-                !self.fails(&slowed, fingerprint) && !self.result(&slowed).verdict.class.is_void()
-            })
-    }
-
     /// Returns the result of a variant of the plan.
     pub fn result(&self, plan: &TestPlan) -> Rc<RunResult> {
         if let Some((_, result)) = self.results.borrow().iter().find(|(earlier, _)| earlier.knobs == plan.knobs) {
@@ -239,16 +228,41 @@ impl Experiment<'_> {
                 None => return inconclusive("with short delays, it has no result or fails in another way"),
             }
         }
-        delayed(Cause::Race, self.longest_delay(plan))
+        self.diagnose_short_delays(plan, undelayed)
     }
 
-    /// Diagnoses a failure that short delays do not cause, and bisects the delay that it needs.
-    fn diagnose_long_delays(&self, plan: &mut TestPlan, undelayed: &TestPlan) -> Diagnosis {
+    /// Diagnoses a failure that short delays cause. They can add up to a timeout of a few milliseconds, so it is a race
+    /// only if it survives a slowed clock, or if the case is stuck.
+    ///
+    /// It is never a timing assumption, because `known` would then hide a rare race that these reruns miss.
+    fn diagnose_short_delays(&self, plan: &TestPlan, undelayed: &TestPlan) -> Diagnosis {
+        let delay = self.longest_delay(plan);
+        let shorter = with_delay_limit(plan, Nanos(RACE_DELAY_MAX.0 / MILD_SLOWDOWN));
+        // In both reruns, a stall takes 16 µs on the case's clock. The first one costs less if the case polls.
+        let needs_no_timeout = |variant| {
+            self.fails(&slowed(&shorter, MILD_SLOWDOWN, variant))
+                || self.fails(&slowed(plan, MILD_SLOWDOWN.pow(2), variant))
+        };
+        if self.is_stuck(plan, undelayed) || (0..self.variants).any(needs_no_timeout) {
+            return delayed(Cause::Race, delay);
+        }
+        let mut diagnosis = delayed(Cause::Inconclusive, delay);
+        diagnosis.why = Some("it is either a rare race, or a timeout of a few milliseconds".to_owned());
+        diagnosis
+    }
+
+    /// Whether the case does not recover when the delays of `plan` stop.
+    fn is_stuck(&self, plan: &TestPlan, undelayed: &TestPlan) -> bool {
         // A test that reaches its timeout has already had extra time without delays.
         let result = self.reruns.result(plan);
         let has_hung = result.verdict.fingerprint == self.fingerprint
             && RunNotes::from_result(&result).test.is_some_and(|notes| notes.hang.is_some());
-        if has_hung || self.fails_with_more_time(plan, undelayed) {
+        has_hung || self.fails_with_more_time(plan, undelayed)
+    }
+
+    /// Diagnoses a failure that short delays do not cause, and bisects the delay that it needs.
+    fn diagnose_long_delays(&self, plan: &mut TestPlan, undelayed: &TestPlan) -> Diagnosis {
+        if self.is_stuck(plan, undelayed) {
             let mut diagnosis = delayed(Cause::Race, self.longest_delay(plan));
             diagnosis.why = Some("it does not recover when the delays stop and it has time to spare".to_owned());
             return diagnosis;
@@ -266,7 +280,7 @@ impl Experiment<'_> {
         }
         let delay = self.longest_delay(plan);
         if delay <= RACE_DELAY_MAX {
-            return delayed(Cause::Race, delay);
+            return self.diagnose_short_delays(plan, undelayed);
         }
         match self.diagnose_with_slow_clock(&longest, plan, undelayed) {
             Some(cause) => delayed(cause, delay),
