@@ -94,7 +94,7 @@ pub use self::{
     workspace::{Shell, Workspace},
 };
 #[doc(hidden)]
-pub use workspace::Bytecode;
+pub use workspace::{Bytecode, Survey};
 
 /// The directory in which programs see their machine's simulated disk.
 pub const DISK: &str = "/disk";

@@ -22,7 +22,7 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 
 use self::copy::{Copier, CopySelection};
-pub use self::{bytecode::Bytecode, shell::Shell};
+pub use self::{bytecode::Bytecode, copy::Survey, shell::Shell};
 use crate::{
     DISK, HERE, MACHINE_DIR,
     cluster::Outside,
@@ -99,7 +99,7 @@ impl Workspace {
     pub fn for_shell(shell: Shell, is_hidden: fn(&Path) -> bool) -> io::Result<Self> {
         let is_for_shell = true;
         let mut copier = Copier::new(is_hidden, is_for_shell);
-        copier.mounts_large_project = shell.mounts_large_project;
+        copier.survey = shell.survey.clone();
         let selection = copier.select(&shell.project);
         let opened = shell.open(selection)?;
         Ok(Self::new(Environment::Shell(Box::new(opened)), copier))

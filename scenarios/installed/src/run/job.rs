@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use harness::{Plan, RunOptions, System as _, isolated::Request, plan::Nanos};
-use machine::{Bytecode, cluster::PrivateStallPoints};
+use machine::{Bytecode, Survey, cluster::PrivateStallPoints};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
     counts, enter, jump_counter, once,
     parts::disks::PreparedDisks,
     script::ScriptInputs,
-    test::{bytecode, compile, sharing},
+    test::{bytecode, compile, sharing, survey},
     workloads::{self, operations::ExpectedState, test::compile_error::CompileError},
     world::{World, workload::WorkloadStates},
 };
@@ -103,6 +103,8 @@ pub struct Job {
     pub(super) private_places: Result<PrivateStallPoints, sharing::RecordingError>,
     /// Python's compiled modules for a standalone test, or the reason why their recording run failed.
     pub(super) bytecode: Result<Bytecode, sharing::RecordingError>,
+    /// The directories of a standalone test's project that are too large to copy.
+    pub(super) survey: Survey,
 }
 
 impl Job {
@@ -137,6 +139,7 @@ impl Job {
                 Purpose::Test | Purpose::RecordingPlaces => bytecode::for_plan(plan, as_ordinary_user, limit),
                 _ => Ok(Bytecode::default()),
             },
+            survey: survey::for_plan(plan),
         };
         job.expected_state = expected_state::find(plan, &job);
         job
@@ -159,6 +162,7 @@ impl Job {
             timing_assumptions: Vec::new(),
             private_places: self.private_places.clone(),
             bytecode: self.bytecode.clone(),
+            survey: self.survey.clone(),
             ..*self
         }
     }
@@ -220,6 +224,7 @@ impl Job {
             }
         };
         workload_states.add(bytecode);
+        workload_states.add(self.survey.clone());
         if matches!(self.purpose, Purpose::RecordingBytecode) {
             workload_states.add(workloads::test::OnlyImports);
         }

@@ -5,7 +5,7 @@
 //! mounted through an overlay instead, or read-only if the host does not allow overlays.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ffi::{OsStr, OsString},
     fs::{self, File, Metadata},
     io,
@@ -17,6 +17,7 @@ use rustix::{
     fs::{AtFlags, CWD, Timespec, Timestamps, utimensat},
     mount::{MountFlags, mount_bind, mount_bind_recursive},
 };
+use serde::{Deserialize, Serialize};
 
 use super::layers_dir;
 use crate::{kernel::test_host::FileTimeMapping, root::seal};
@@ -60,14 +61,40 @@ pub struct Copier {
     is_hidden: fn(&Path) -> bool,
     /// Whether the test has the environment of the user's shell, in which every file of the project must be writable.
     is_for_shell: bool,
-    /// Whether only a few small directories of a large project are copied.
-    pub mounts_large_project: bool,
+    /// What is already known about the project's size.
+    pub survey: Survey,
     /// The path of the first copy of each hard-linked file, by its device and inode, so that its other names can link
     /// to that copy. `None` if each name gets a separate copy, as in old versions of the kernel model.
     pub hard_links: Option<BTreeMap<(u64, u64), PathBuf>>,
     /// The shift to apply to modification times. `None` if files keep their real times, as in old versions of the
     /// kernel model.
     dates: Option<FileTimeMapping>,
+}
+
+/// The result of measuring a project, which all runs of a command can share. The default is that of a small project.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Survey {
+    /// Whether the project has so many files that only a few small directories are copied.
+    is_large: bool,
+    /// The top-level directories of a large project that are mounted.
+    mounted: BTreeSet<OsString>,
+}
+
+impl Survey {
+    /// Measures `project`, without the paths for which `is_hidden` returns true.
+    pub fn new(project: &Path, is_hidden: fn(&Path) -> bool) -> Self {
+        let is_for_shell = true;
+        let mut copier = Copier::new(is_hidden, is_for_shell);
+        if copier.count_down(SMALL_PROJECT_ENTRIES_MAX, project).is_some() {
+            return Self::default();
+        }
+        copier.survey.is_large = true;
+        let entries = copier.select(project).entries.into_iter();
+        let mounted = entries.filter(|entry| entry.is_directory && !entry.is_copied).map(|entry| entry.name).collect();
+        Self { is_large: true, mounted }
+    }
 }
 
 /// The decision, for each top-level entry of a project, whether it is copied or mounted.
@@ -114,7 +141,7 @@ impl Copier {
     /// Creates a copier that leaves out the paths for which `is_hidden` returns true. `is_for_shell` says that the test
     /// has the environment of the user's shell, so every file of the project must be writable.
     pub fn new(is_hidden: fn(&Path) -> bool, is_for_shell: bool) -> Self {
-        Self { is_hidden, is_for_shell, mounts_large_project: false, hard_links: Some(BTreeMap::new()), dates: None }
+        Self { is_hidden, is_for_shell, survey: Survey::default(), hard_links: Some(BTreeMap::new()), dates: None }
     }
 
     /// Decides which top-level entries of `project` are copied. It goes through them in alphabetical order, and selects
@@ -123,14 +150,22 @@ impl Copier {
     pub fn select(&self, project: &Path) -> CopySelection {
         let mut general_budget = COPY_BUDGET;
         let mut file_budget = TOP_LEVEL_FILE_BUDGET;
-        let is_large = self.mounts_large_project && self.count_down(SMALL_PROJECT_ENTRIES_MAX, project).is_none();
+        let is_large = self.survey.is_large;
         let mut selection = CopySelection { entries: Vec::new(), newest_ns: 0, is_large };
         if is_large {
             general_budget.files = LARGE_PROJECT_FILES_MAX;
         }
         let mut large_directories = 0;
-        for path in self.visible_entries(project) {
+        for path in sorted_entries(project) {
             let is_directory = path.is_dir();
+            let name = path.file_name().unwrap_or_default().to_owned();
+            if is_directory && self.survey.mounted.contains(&name) {
+                selection.entries.push(TopLevelEntry { name, is_directory, is_copied: false });
+                continue;
+            }
+            if (self.is_hidden)(&path) {
+                continue;
+            }
             let budget = if self.is_for_shell && !is_directory { &mut file_budget } else { &mut general_budget };
             let is_always_mounted = (is_directory && path.ends_with(TARGET_DIR)) || is_tool_directory(&path);
 
@@ -150,7 +185,6 @@ impl Copier {
                 *budget = charged.remaining;
                 selection.newest_ns = selection.newest_ns.max(charged.newest_ns);
             }
-            let name = path.file_name().unwrap_or_default().into();
             selection.entries.push(TopLevelEntry { name, is_directory, is_copied });
         }
         selection
@@ -195,13 +229,9 @@ impl Copier {
         Some(total)
     }
 
-    /// Returns the entries of a directory that are not hidden from the test. They are sorted, because the order of
-    /// copying determines the inodes that programs see.
+    /// Returns the entries of a directory that are not hidden from the test, in order.
     fn visible_entries(&self, directory: &Path) -> Vec<PathBuf> {
-        let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut visible: Vec<PathBuf> = paths.filter(|path| !(self.is_hidden)(path)).collect();
-        visible.sort();
-        visible
+        sorted_entries(directory).into_iter().filter(|path| !(self.is_hidden)(path)).collect()
     }
 
     /// Fills the empty directory `destination` with the top-level entries of `project`, by copying or mounting each as
@@ -312,6 +342,11 @@ impl Copier {
         }
         Ok(())
     }
+}
+
+/// Lists a directory. The paths are sorted, because the order of copying determines the inodes that programs see.
+fn sorted_entries(directory: &Path) -> BTreeSet<PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
 }
 
 /// Returns a path at which `file` can be written without changing the original, or `None` if that cannot be arranged.

@@ -47,9 +47,9 @@ pub struct Shell {
     pub user: String,
     /// That user's ID, followed by the primary group ID and then the supplementary group IDs.
     pub ids: Vec<u32>,
-    /// Whether only a few small directories of a large project are copied, and the others mounted.
+    /// The directories of a large project that are mounted instead of copied.
     #[doc(hidden)]
-    pub mounts_large_project: bool,
+    pub survey: super::Survey,
     /// Python's compiled modules, which are added to the copy of the project.
     #[doc(hidden)]
     pub bytecode: super::Bytecode,

@@ -19,7 +19,7 @@ pub mod state;
 
 use harness::{Plan, cases::TestCase, evidence::Row, plan::Nanos};
 use machine::{
-    Bytecode, Program,
+    Bytecode, Program, Survey,
     cluster::{Cluster, HostId, ProgramId},
 };
 
@@ -86,7 +86,8 @@ impl Workload for TestWorkload {
     fn prepare(&self, plan: &Plan<Installed>, states: &mut WorkloadStates) -> Result<(), Stop> {
         let commands = states.find::<CompiledTest>().and_then(|compiled| compiled.0.as_ref().ok());
         let bytecode = states.find::<Bytecode>().cloned().unwrap_or_default();
-        let test_run = TestRun::new(plan, commands, bytecode)
+        let survey = states.find::<Survey>().cloned().unwrap_or_default();
+        let test_run = TestRun::new(plan, commands, bytecode, survey)
             .or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
         states.add(test_run);
         Ok(())

@@ -12,7 +12,7 @@ use std::{
 };
 
 use harness::{Plan, cli::called::word};
-use machine::{Bytecode, DISK, HERE, Program, Workspace, cluster::HostId, kernel::full::DESCRIPTORS};
+use machine::{Bytecode, DISK, HERE, Program, Survey, Workspace, cluster::HostId, kernel::full::DESCRIPTORS};
 
 use crate::{
     run::{
@@ -21,7 +21,7 @@ use crate::{
     },
     runners::RESULTS_VARIABLE,
     spec::{
-        Installed, kernel, knobs,
+        Installed, knobs,
         machines::Machines,
         project_files,
         settings::Variables,
@@ -65,6 +65,7 @@ impl TestEnvironment {
         config: &test::Test,
         command_lines: &[&str],
         bytecode: Bytecode,
+        survey: Survey,
     ) -> io::Result<Self> {
         let project = Path::new(&plan.setup.directory).canonicalize()?;
         let shell_variables = config.shell.as_ref().map(Shell::variables).unwrap_or_default();
@@ -91,7 +92,7 @@ impl TestEnvironment {
         shell.tmpdir = absolute_path_in("TMPDIR");
         shell.mentioned_paths = mentioned_paths;
         shell.user = recorded.user.clone();
-        shell.mounts_large_project = kernel::follows_cases(plan);
+        shell.survey = survey;
         shell.bytecode = bytecode;
         shell.ids = recorded.ids.clone();
         let workspace = Workspace::for_shell(shell, project_files::is_hidden_from_shell_test)?;

@@ -97,13 +97,14 @@ impl TestRun {
         plan: &Plan<Installed>,
         commands: Option<&TestCommands>,
         bytecode: machine::Bytecode,
+        survey: machine::Survey,
     ) -> io::Result<Self> {
         let system = &plan.setup;
         let config = system.test.as_ref().expect("the system file has a test");
         let parts = commands.iter().flat_map(|commands| &commands.parts);
         let command_lines: Vec<&str> = parts.map(|part| part.line.as_str()).collect();
         Ok(Self {
-            environment: TestEnvironment::open(plan, config, &command_lines, bytecode)?,
+            environment: TestEnvironment::open(plan, config, &command_lines, bytecode, survey)?,
             secrets: Mask::for_system(system),
             programs: Vec::new(),
             results: ResultState::Guessing(RawOutput::default()),
