@@ -9,6 +9,7 @@
 //! | `lines` | parses the formats that arrive line by line |
 //! | `junit`, `tap` | parse report files |
 //! | `cases` | accumulates the parsed outcomes of one test program's cases |
+//! | `nesting` | knows which cases contain which others |
 //! | `results` | decides from those outcomes and the exit statuses what failed |
 //! | `report` | holds that conclusion, and selects the output to show for a failure |
 //! | `python_frames` | finds the project's source lines in Python's stacks |
@@ -18,6 +19,7 @@
 mod cases;
 mod junit;
 mod lines;
+mod nesting;
 pub mod python_frames;
 mod report;
 mod results;
@@ -238,6 +240,8 @@ pub struct TestCommands {
     pub doctests: Option<String>,
     /// The code to append to the Python plugin, so that it selects or shuffles cases. Usually empty.
     pub python_selection: String,
+    /// Whether the nesting of cases is guessed from their full names, as in plans up to kernel 3.
+    pub guesses_nesting: bool,
 }
 
 /// One separately started piece of a user's test: a compiled test program, or else the user's whole command.
@@ -337,8 +341,12 @@ pub fn prepare_results_directory(directory: &Path, commands: &TestCommands) -> i
     let reports = directory.join(REPORTS_DIRECTORY);
     fs::create_dir_all(&reports)?;
     for (name, contents) in HOOKS {
-        let selection = if name == "sitecustomize.py" { &*commands.python_selection } else { "" };
-        fs::write(directory.join(name), [contents, selection].concat())?;
+        let addition = match name {
+            "sitecustomize.py" => &*commands.python_selection,
+            "node.cjs" if !commands.guesses_nesting => include_str!("runners/node_nesting.cjs"),
+            _ => "",
+        };
+        fs::write(directory.join(name), [contents, addition].concat())?;
     }
 
     for path in HOOKS.iter().map(|(name, _)| directory.join(name)).chain([reports, directory.to_owned()]) {

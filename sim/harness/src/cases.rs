@@ -20,6 +20,15 @@ pub(crate) const RETRIED_CASE: &str = "retried-case";
 /// in it.
 pub(crate) const SEPARATORS: [&str; 4] = ["::", ".", "/", " > "];
 
+/// Ends the fingerprint of a file, class or suite that failed outside of its cases.
+#[doc(hidden)]
+pub const WHOLE_GROUP: &str = " as a whole";
+
+/// Starts a clause of a fingerprint such as `parse.large (not part of parse)`. The clause names another case that only
+/// seems to contain the failed one, so that an entry in `known` for that other case does not accept the failure.
+#[doc(hidden)]
+pub const NOT_PART_OF: &str = " (not part of ";
+
 /// The name and result of one test case in one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -139,7 +139,12 @@ pub const TEST_TIMEOUT: &str = "timeout";
 
 /// Returns the fingerprint text for a group of test cases that failed outside of its cases, for example in a fixture.
 pub fn whole_group(name: &str) -> String {
-    format!("{name} as a whole")
+    format!("{name}{}", harness::cases::WHOLE_GROUP)
+}
+
+/// Returns the fingerprint clause for a test case whose name starts with that of the unrelated case `other`.
+pub fn not_part_of(other: &str) -> String {
+    format!("{}{other})", harness::cases::NOT_PART_OF)
 }
 
 // Failed commands.

@@ -7,10 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use harness::cases::CaseOutcome;
 
+use super::nesting::{Nesting, SUBTEST_SEPARATORS};
 use crate::facts::TestFailureKind;
-
-/// The separators between a test case's name and the name of a subtest, as in `TestA/one` or `outer > inner`.
-const SUBTEST_SEPARATORS: [&str; 2] = ["/", " > "];
 
 /// Once this many bytes of a test case's output are stored, the rest is discarded.
 const OUTPUT_BYTES_MAX: usize = 1 << 16;
@@ -22,6 +20,8 @@ pub struct Cases {
     pub program: String,
     /// The worst outcome of each case.
     pub outcomes: BTreeMap<String, CaseOutcome>,
+    /// The names that make up each case's full name.
+    pub nesting: Nesting,
     /// The output that belongs to each case, such as its failure message.
     outputs: BTreeMap<String, String>,
     /// The cases that have started but not ended.
@@ -169,7 +169,8 @@ impl Cases {
     /// Whether `name` can contain other cases: it is a failed file, class or suite, or a case that has subtests.
     pub fn is_group(&self, name: &str) -> bool {
         let has_case_with_prefix = |prefix: String| {
-            self.outcomes.range(prefix.clone()..).next().is_some_and(|(next, _)| next.starts_with(&prefix))
+            let later = self.outcomes.range(prefix.clone()..).map(|(next, _)| next);
+            later.take_while(|next| next.starts_with(&prefix)).any(|next| !self.nesting.is_outside(next, name))
         };
         self.failed_groups.contains(name)
             || SUBTEST_SEPARATORS.iter().any(|separator| has_case_with_prefix(format!("{name}{separator}")))
@@ -196,7 +197,7 @@ impl Cases {
     pub fn failed(&self) -> Vec<&str> {
         let failed = self.outcomes.iter().filter(|(_, outcome)| **outcome == CaseOutcome::Failed);
         let names: BTreeSet<&str> = failed.map(|(name, _)| name.as_str()).collect();
-        names.iter().copied().filter(|name| !self.output(name).is_empty() || !contains_subtest(&names, name)).collect()
+        names.iter().copied().filter(|name| !self.output(name).is_empty() || !self.has_subtest(&names, name)).collect()
     }
 
     /// Whether a case has a failure that the runner neither expected nor retried successfully.
@@ -219,14 +220,15 @@ impl Cases {
     /// Returns the cases that have started but not ended, omitting the parents of running subtests.
     pub fn running(&self) -> Vec<&str> {
         let names: BTreeSet<&str> = self.running.iter().map(String::as_str).collect();
-        names.iter().copied().filter(|name| !contains_subtest(&names, name)).collect()
+        names.iter().copied().filter(|name| !self.has_subtest(&names, name)).collect()
     }
-}
 
-/// Whether `names` contains a subtest of the case `parent`.
-fn contains_subtest(names: &BTreeSet<&str>, parent: &str) -> bool {
-    SUBTEST_SEPARATORS.iter().any(|separator| {
-        let prefix = format!("{parent}{separator}");
-        names.range::<&str, _>(prefix.as_str()..).next().is_some_and(|next| next.starts_with(&prefix))
-    })
+    /// Whether `names` contains a subtest of the case `parent`.
+    fn has_subtest(&self, names: &BTreeSet<&str>, parent: &str) -> bool {
+        SUBTEST_SEPARATORS.iter().any(|separator| {
+            let prefix = format!("{parent}{separator}");
+            let later = names.range::<&str, _>(prefix.as_str()..);
+            later.take_while(|next| next.starts_with(&prefix)).any(|next| !self.nesting.is_outside(next, parent))
+        })
+    }
 }

@@ -68,7 +68,7 @@ impl Parser {
         self.depth += 1;
         match tag.name().as_ref() {
             b"testsuite" => self.suites.push(attribute(tag, "name").unwrap_or_default()),
-            b"testcase" => self.start_case(tag),
+            b"testcase" => self.start_case(cases, tag),
             b"failure" | b"error" if self.case.is_none() => {
                 let suite = self.suites.last().filter(|name| !name.is_empty());
                 cases.fail_group(suite.map_or("the suite", String::as_str), "");
@@ -82,11 +82,15 @@ impl Parser {
 
     /// Opens a `testcase` element. The case's name is prefixed with its class or suite, unless it already starts with
     /// that.
-    fn start_case(&mut self, tag: &BytesStart<'_>) {
+    fn start_case(&mut self, cases: &mut Cases, tag: &BytesStart<'_>) {
         let name = attribute(tag, "name").unwrap_or_default();
         let group = attribute(tag, "classname").or_else(|| self.suites.last().cloned()).unwrap_or_default();
         let is_qualified = name.strip_prefix(&group).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
+        // The format has no subtests, so converters join their names as Go or as JavaScript's runners do.
+        let separator = if name.starts_with("Test") && !name.contains(' ') { "/" } else { " > " };
+        let names = [&*group].into_iter().chain(name.split(separator)).map(str::to_owned).collect();
         let name = if is_qualified || group.is_empty() { name } else { format!("{group}.{name}") };
+        cases.nesting.insert(&name, names);
 
         let outcome = match attribute(tag, "status").as_deref() {
             Some("notrun" | "disabled" | "skipped") => Skipped,

@@ -20,7 +20,8 @@ pub fn pass_through(_: &mut Cases, line: &str) -> Option<String> {
 }
 
 /// Updates `cases` with an event from one of Reenact's runner plugins, `sitecustomize.py` or `node.cjs`. The line's
-/// tab-separated fields are the type of event, the name of the test case, and that case's output.
+/// tab-separated fields are the type of event, the name of the test case, and that case's output. In a `names` event,
+/// the parts of that name follow.
 pub fn parse_hook_event(cases: &mut Cases, line: &str) {
     // The plugins replace tabs and newlines within a field by the ASCII unit and record separators.
     let mut fields = line.split('\t').map(|field| field.replace('\x1f', "\t").replace('\x1e', "\n"));
@@ -31,6 +32,7 @@ pub fn parse_hook_event(cases: &mut Cases, line: &str) {
     match event.as_str() {
         "begin" => cases.begin_invocation(),
         "stopped" => cases.is_cut_short = true,
+        "names" => cases.nesting.insert(&name, fields.collect()),
         "start" => cases.start(&name),
         "end" => cases.end(&name),
         "passed" => cases.record_outcome(&name, Passed),
@@ -221,7 +223,11 @@ pub fn parse_ctest(cases: &mut Cases, line: &str) -> Option<String> {
     let (head, rest) = line.split_once(": ").unwrap_or_default();
     let words: Vec<&str> = head.split_whitespace().collect();
     match words[..] {
-        ["Start", number] if number.parse::<u64>().is_ok() => cases.start(rest.trim_end()),
+        ["Start", number] if number.parse::<u64>().is_ok() => {
+            let name = rest.trim_end();
+            cases.nesting.insert(name, vec![name.to_owned()]);
+            cases.start(name);
+        }
         [.., "Test", number] if number.starts_with('#') => {
             // At least three dots follow the name. The lines of `ctest -N` have no dots, and no result.
             if let Some((name, result)) = rest.rsplit_once(" ...") {

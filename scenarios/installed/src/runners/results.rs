@@ -11,11 +11,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::cases::{CaseOutcome, TestCase};
+use harness::{
+    cases::{CaseOutcome, TestCase},
+    system::{KnownEntry, always_accepts},
+};
 
 use super::{
     HOOK_EVENTS_FILE, REPORTS_DIRECTORY, Runner, TAP_IN_OUTPUT, TestCommands, TestPart, TestReport, cases::Cases,
-    junit, lines, summaries, tap, without_colours,
+    junit, lines, nesting::Nesting, summaries, tap, without_colours,
 };
 use crate::{
     facts::{ProcessStatus, TestFailure, TestFailureKind, frozen},
@@ -52,6 +55,8 @@ pub struct ResultCollector {
     runner: &'static Runner,
     /// Whether the test prints its results as TAP to its output.
     has_tap_output: bool,
+    /// See [`TestCommands::guesses_nesting`].
+    guesses_nesting: bool,
     /// One entry for each part of the [`TestCommands`], in the same order.
     parts: Vec<PartState>,
 }
@@ -80,7 +85,7 @@ impl ResultCollector {
         let (runner, _) = Runner::detect(test);
         let parts = commands.parts.iter().map(|part| PartState::new(part, runner)).collect();
         let has_tap_output = runner.ignores_status && test.results.as_deref() == Some(TAP_IN_OUTPUT);
-        Self { runner, has_tap_output, parts }
+        Self { runner, has_tap_output, guesses_nesting: commands.guesses_nesting, parts }
     }
 
     /// Notes that the test program or command with index `part` started. From here on, it counts as hanging unless it
@@ -118,6 +123,9 @@ impl ResultCollector {
         let mut outcomes = BTreeMap::new();
         let mut has_reported_cases = false;
         for (index, mut part) in self.parts.into_iter().enumerate() {
+            if self.guesses_nesting {
+                part.cases.nesting = Nesting::default();
+            }
             let failures = if part.has_started { part.collect_failures(runner, time_limit) } else { Vec::new() };
             part.merge_outcomes_into(&mut outcomes, runner);
             has_reported_cases |= part.reports_cases(runner);
@@ -365,13 +373,21 @@ impl PartState {
         } else {
             name.to_owned()
         };
-        TestFailure {
+        let mut failure = TestFailure {
             way: kind,
             case: Some(name.to_owned()),
             site,
             message: format!("`{name}` {}", kind.as_str()),
             text: self.cases.output(name).to_owned(),
+        };
+        // A corpus matches `known` against fingerprints alone, so they must say where a name misleads.
+        for other in self.cases.nesting.false_parents(name) {
+            let entry = KnownEntry::parse(&TestFailure { site: other.to_owned(), ..failure.clone() }.fingerprint());
+            if always_accepts(&[entry], &failure.fingerprint()) {
+                failure.site += &frozen::not_part_of(other);
+            }
         }
+        failure
     }
 
     /// Builds a failure of the test program as a whole. `kind` is `exit`, `signal` or `timeout`, and goes into the

@@ -11,7 +11,7 @@ struct TestPoint {
     /// The line's indentation in bytes. Subtests are indented further than their parent.
     indent: usize,
     /// The case's description, or else its number. The names of its parents are prepended when their lines arrive.
-    name: String,
+    names: Vec<String>,
     outcome: CaseOutcome,
     /// The line itself and, for a failure, the diagnostics that follow it. Empty for a case that has subtests.
     output: String,
@@ -58,8 +58,12 @@ pub fn parse(cases: &mut Cases, file: &str, tap: &str) -> bool {
         has_bailed_out |= content.starts_with("Bail out!");
     }
 
-    for TestPoint { name, outcome, output, has_passed_parent, .. } in points {
-        let name = if file.is_empty() { name } else { format!("{file} > {name}") };
+    for TestPoint { mut names, outcome, output, has_passed_parent, .. } in points {
+        if !file.is_empty() {
+            names.insert(0, file.to_owned());
+        }
+        let name = names.join(" > ");
+        cases.nesting.insert(&name, names);
         let name = cases.add_from_report(&name, outcome, if outcome == Failed { &output } else { "" });
         // prove counts only top-level results, so a test for a test helper can have subtests that are meant to fail.
         if has_passed_parent {
@@ -95,7 +99,7 @@ fn push_test_point(points: &mut Vec<TestPoint>, mut point: TestPoint, line: &str
     }
 
     for subtest in subtests {
-        subtest.name = format!("{} > {}", point.name, subtest.name);
+        subtest.names.insert(0, point.names[0].clone());
         subtest.has_passed_parent = point.outcome == Passed;
         // A parent's `TODO` or `SKIP` directive also covers its subtests.
         if subtest.outcome == Failed && matches!(point.outcome, Tolerated | Skipped) {
@@ -123,7 +127,8 @@ fn parse_test_point(line: &str, indent: usize) -> Option<TestPoint> {
     };
     let description = description.trim().trim_start_matches('-').trim_start();
     let name = if description.is_empty() { number } else { description };
-    Some(TestPoint { indent, name: name.replace("\\#", "#"), outcome, output: String::new(), has_passed_parent: false })
+    let names = vec![name.replace("\\#", "#")];
+    Some(TestPoint { indent, names, outcome, output: String::new(), has_passed_parent: false })
 }
 
 /// Splits the end of a result line into the description and the directive, at the first unescaped `#` that is followed

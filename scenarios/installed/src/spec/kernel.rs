@@ -112,6 +112,11 @@ pub fn has_recursive_results(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL
 }
 
+/// Whether a test's runner decides which cases are subtests. Older plans guess that from the full names.
+pub fn has_reported_nesting(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_6_0_KERNEL
+}
+
 /// Whether a Python fork server imports the codec for hostnames in advance.
 pub fn preloads_hostname_codec(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL

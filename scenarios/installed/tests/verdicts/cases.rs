@@ -237,7 +237,8 @@ fn a_known_case_covers_its_subtests_but_no_sibling_with_a_longer_name() {
         ("a.TestParse/v1", "/x", 0),
         ("a.TestParse/v1", ".5", 1),
         ("GET /users", "/7", 1),
-        ("passes", ".large", 3),
+        ("passes", ".large", 1),
+        ("passes", " > 0", 1),
         ("Class", ".case", 0),
     ] {
         let folder = with_cases(&format!("check passes true; check '{known}{longer}' false"));

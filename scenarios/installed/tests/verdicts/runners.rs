@@ -99,6 +99,66 @@ fn node_reports_its_cases() {
     check("node --test", &[("a.test.js", source)], faults, "a.test.js > Cart > saves", "`node` wait");
 }
 
+/// The `test` table has two separate failing cases, and the name of the `long` one starts with the `short` one.
+fn check_separate_cases(folder: &Folder, test: &str, short: &str, long: &str) {
+    let [marked, group] = [format!("{long} (not part of {short})"), format!("{short} as a whole")];
+    let accept = |names: &[&str]| {
+        let known: Vec<_> = names.iter().map(|name| format!("test-passes/fails/{name}")).collect();
+        folder.write("system.toml", &format!("run.known = {known:?}\n[test]\nsurroundings = 'shell'\n{test}"));
+    };
+    let run = || reenact(folder, &["run", "system.toml", "--json", "--seed", "5"]);
+    for (known, failing) in [(long, short), (short, &marked)] {
+        accept(&[known]);
+        assert_eq!(expect(run(), 1, &[]).run()["fingerprint"], format!("test-passes/fails/{failing}"));
+    }
+    let replay = || reenact(folder, &["replay", "target/reenact/faults-5.toml", "--json", "--system", "system.toml"]);
+    expect(replay(), 1, &[]);
+    for known in [[short, long], [&group, &marked]] {
+        accept(&known);
+        expect(run(), 0, &[]);
+    }
+}
+
+#[test]
+fn a_report_decides_which_cases_are_subtests() {
+    let folder = Folder::new("");
+    let write_report = |names: [&str; 2]| {
+        let cases = names.map(|name| format!("<testcase classname='C' name='{name}'><failure/></testcase>")).concat();
+        folder.write("report", &format!("<testsuite><testcase name='good'/>{cases}</testsuite>"));
+    };
+    let table = "command = ['cp', 'report', 'out.xml']\nresults = 'out.xml'";
+    let accept = |name: &str| {
+        let known = format!("run.known = ['test-passes/fails/{name}']");
+        folder.write("system.toml", &format!("{known}\n[test]\nsurroundings = 'shell'\n{table}"));
+    };
+    write_report(["parse", "parse/large"]);
+    check_separate_cases(&folder, table, "C.parse", "C.parse/large");
+    accept("C.parse");
+    for line in ["test system.toml --seed 5", "fuzz system.toml --seeds 5..5 --no-shrink"] {
+        expect(folder.run(&Vec::from_iter(line.split(' '))), 1, &[Prints("C.parse/large")]);
+    }
+    accept("C");
+    expect(folder.line("run system.toml --seed 5"), 0, &[]);
+    write_report(["TestParse", "TestParse/large"]);
+    accept("C.TestParse");
+    expect(folder.line("run system.toml --seed 5"), 0, &[]);
+}
+
+#[test]
+#[ignore = "slow: it needs ctest and Node.js"]
+fn ctest_and_node_decide_which_cases_are_subtests() {
+    let folder = Folder::new("");
+    folder.write("CTestTestfile.cmake", "add_test(good true)\nadd_test(parse false)\nadd_test(parse/large false)\n");
+    check_separate_cases(&folder, "command = ['ctest']", "parse", "parse/large");
+
+    let cases = "test('x', (t) => t.test('inner', fail)); test('x > 0', fail)";
+    folder.write("a.test.js", &format!("const test = require('node:test'), fail = () => {{ throw 1 }}; {cases}"));
+    let table = "[test]\nsurroundings = 'shell'\ncommand = ['node', '--test']";
+    folder.write("system.toml", &format!("run.known = ['test-passes/fails/a.test.js > x']\n{table}"));
+    let found = reenact(&folder, &["run", "system.toml", "--json", "--seed", "5"]);
+    expect(found, 1, &[Fingerprint("test-passes/fails/a.test.js > x > 0 (not part of a.test.js > x)")]);
+}
+
 #[test]
 #[ignore = "slow: it needs ctest and prove"]
 fn ctest_and_prove_report_their_cases() {

@@ -84,6 +84,7 @@ pub fn commands(system: &SystemFile, test: &Test) -> Result<TestCommands, Compil
 pub fn commands_for_plan(plan: &Plan<Installed>, test: &Test) -> Result<TestCommands, CompileError> {
     let test = Test { has_recursive_results: kernel::has_recursive_results(&plan.knobs), ..test.clone() };
     let mut commands = commands(&plan.setup, &test)?;
+    commands.guesses_nesting = !kernel::has_reported_nesting(&plan.knobs);
     if let Some(selector) = Selector::for_test(&test) {
         selector.apply(&mut commands, &test.rerun.cases, plan.knobs.get(knobs::SHUFFLE_SEED));
     }

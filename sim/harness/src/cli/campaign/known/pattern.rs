@@ -73,25 +73,28 @@ impl Pattern {
 
     /// Returns how closely the pattern matches a fingerprint, or `None` if it does not match.
     pub fn match_fingerprint(&self, fingerprint: &str, rules: Rules) -> Option<Match> {
+        let (fingerprint, unrelated) = split_unrelated_cases(fingerprint);
         let pattern = match self {
             Self::Exact(expected) => {
-                let rest = fingerprint.strip_prefix(expected.as_str())?;
+                let rest = fingerprint.strip_prefix(split_unrelated_cases(expected).0)?;
                 return (rest.is_empty() || rest.starts_with(MESSAGE_CLAUSE_START)).then_some(Match::Proper);
             }
-            Self::Substring(pattern) | Self::TestCase(pattern) => pattern,
+            Self::Substring(pattern) | Self::TestCase(pattern) => split_unrelated_cases(pattern).0,
         };
         let matches_substring = |form: &String| wildcard::find(pattern, form).is_some();
         let matches = |form: &String| match self {
-            Self::TestCase(_) => matches_whole_name(pattern, form),
+            Self::TestCase(_) => matches_whole_name(pattern, form, &unrelated),
             _ if names_test_case(form) && is_qualified_name(pattern) => {
-                matches_whole_name(&format!("*{pattern}"), form)
+                matches_whole_name(&format!("*{pattern}"), form, &unrelated)
             }
             _ => matches_substring(form),
         };
 
         // Users copy entries from the output, which escapes some characters.
         let forms = [fingerprint.to_owned(), inline(fingerprint)];
-        if forms.iter().any(matches) {
+        // Release 0.6.0 took `GET /users` for a group if there was also a case `GET /users/7`.
+        let is_former_group = |form: &String| pattern.strip_suffix(cases::WHOLE_GROUP) == Some(form);
+        if forms.iter().any(|form| matches(form) || is_former_group(form)) {
             return Some(Match::Proper);
         }
         if rules == Rules::Current {
@@ -113,6 +116,18 @@ impl Pattern {
             old_forms.iter().any(matches_substring) || (name_is_unchanged && forms.iter().any(matches_substring));
         is_prefix.then_some(Match::Loose)
     }
+}
+
+/// Splits a text into the part before its [`cases::NOT_PART_OF`] clauses, and the names in those clauses.
+fn split_unrelated_cases(mut text: &str) -> (&str, Vec<&str>) {
+    let mut names = Vec::new();
+    while let Some((start, name)) = text.strip_suffix(')').and_then(|text| text.rsplit_once(cases::NOT_PART_OF))
+        && start.contains(name)
+    {
+        names.push(name);
+        text = start;
+    }
+    (text, names)
 }
 
 /// Whether a fingerprint reports a hanging test case.
@@ -144,10 +159,15 @@ fn is_whole_test_failure(site: &str) -> bool {
 }
 
 /// Whether a pattern matches a test case's entire fingerprint, or its start up to a separator in the case name. The
-/// latter lets an entry name a file, class or parameterized test that contains the case.
-fn matches_whole_name(pattern: &str, fingerprint: &str) -> bool {
+/// latter lets an entry name a file, class or parameterized test that contains the case, but none of the `unrelated`
+/// cases.
+fn matches_whole_name(pattern: &str, fingerprint: &str, unrelated: &[&str]) -> bool {
+    let unrelated: Vec<String> = unrelated.iter().flat_map(|name| [(*name).to_owned(), inline(name)]).collect();
     let is_separator_at = |offset: &usize| {
         let (start, rest) = fingerprint.split_at(*offset);
+        if start.splitn(3, '/').nth(2).is_some_and(|name| unrelated.iter().any(|other| other == name)) {
+            return false;
+        }
         if start.contains(TITLE_SEPARATOR) {
             return rest.starts_with(TITLE_SEPARATOR);
         }
