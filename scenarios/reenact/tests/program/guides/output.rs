@@ -68,14 +68,13 @@ fn without_numbers(word: &str) -> String {
         let continues = text.ends_with('#') && (c.is_ascii_digit() || c == '.');
         text.extend((!continues).then_some(if c.is_ascii_digit() { '#' } else { c }));
     }
-    // The size of a time decides its unit.
-    text.replace("#ms", "#s")
+    text
 }
 
 #[test]
 fn an_ellipsis_stands_only_for_whole_lines() {
     let output = "2 runs: 1 pass\n\n  at 1.5s, it was\n  | lost\ntrace 105c3602b41a62d8\n";
-    let all = refreshed("2 runs: 1 pass\n  at 17ms, it\n  | was lost\ntrace abcdefabcdefabcd\n", output);
+    let all = refreshed("2 runs: 1 pass\n  at 17s, it\n  | was lost\ntrace abcdefabcdefabcd\n", output);
     assert_eq!(all.as_deref(), Ok(output));
     assert_eq!(refreshed("…\nat 2s, it was lost\n…\n", output).as_deref(), Ok("…\n  at 1.5s, it was\n  | lost\n…\n"));
     for wrong in [
