@@ -139,9 +139,10 @@ def chapters() -> list[Path]:
 
 @cache
 def anchors(page: Path) -> set[str]:
-    """Returns the anchors that GitHub gives the headings of a page."""
+    """Returns the anchors that GitHub gives the headings of a page, and the explicit ones."""
     text = re.sub(FENCE, "", page.read_text(encoding="utf-8"), flags=re.DOTALL | re.MULTILINE)
     names = [re.sub(r"[^\w -]", "", it.lower()).replace(" ", "-") for it in re.findall(r"(?m)^#+ (.*)", text)]
+    names += re.findall(r'<a id="([^"]+)">', text)
     return {f"{name}-{number}" if number else name for name in names for number in range(names.count(name))}
 
 

@@ -175,9 +175,11 @@ fn init_writes_whole_systems_and_replaces_nothing() {
     let list = Folder::new("").run("init", 0);
     let names: Vec<&str> = list.lines().map_while(|line| line.split_whitespace().next()).collect();
     assert!(names.contains(&"etcd") && names.contains(&"valkey-cluster"), "{list}");
-    let headings = include_str!("../../../../FINDINGS.md").lines().filter_map(|line| line.split_once("## "));
-    let anchors: Vec<String> =
+    let findings = include_str!("../../../../FINDINGS.md");
+    let headings = findings.lines().filter_map(|line| line.split_once("## "));
+    let mut anchors: Vec<String> =
         headings.map(|(_, title)| format!("#{}", title.to_lowercase().replace('\'', "").replace(' ', "-"))).collect();
+    anchors.extend(findings.split("<a id=\"").skip(1).map(|rest| format!("#{}", rest.split('"').next().unwrap())));
     for name in names {
         let folder = Folder::new("");
         folder.run(&format!("init {name}"), 0);
