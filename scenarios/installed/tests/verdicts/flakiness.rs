@@ -33,6 +33,9 @@ class Stuck(unittest.TestCase):
     test_slow = lambda self: time.sleep(50)
     def test(self):
         self.assertTrue(all([is_done_in_time() for _ in range(4)]) or threading.Event().wait(30))
+class Draws(unittest.TestCase):
+    def test(self):
+        self.assertGreater(os.urandom(40)[2 if all([is_done_in_time() for _ in range(4)]) else 5], 23)
 class Long(unittest.TestCase):
     test_1 = test_2 = test_3 = lambda self: time.sleep(40)
 class Hung(Long):
@@ -53,6 +56,7 @@ fn with_jobs(class: &str) -> Folder {
 fn experiments_name_the_source_that_a_failure_depends_on() {
     for (check, cause) in [
         ("[ $(date +%H) != 23 ] && [ $(date +%H) -ge 12 ] || [ $(date +%H%M) = 2300 ]", "clock"),
+        ("[ $(date +%H) != 23 ]", "clock"),
         ("[ $(od -An -N1 -tu1 /dev/urandom) -lt 128 ]", "random"),
         ("mkdir d; cd d; : >a; : >b; set -- $(ls -U); [ $1 = a ]", "directory-order"),
     ] {
@@ -103,6 +107,11 @@ fn known_tolerates_a_timing_assumption_but_not_a_case_that_is_stuck() {
     expect(late.line("run strict.toml --seed 4"), 1, &[]);
     expect(late.line("run tolerant.toml --seed 4"), 0, &[]);
     expect(with_jobs("Stuck").line("run tolerant.toml --seed 4"), 1, &[]);
+}
+
+#[test]
+fn delays_that_only_lead_to_an_unlucky_random_number_are_no_timing_assumption() {
+    expect(with_jobs("Draws").line("run tolerant.toml --seed 4"), 1, &[]);
 }
 
 #[test]

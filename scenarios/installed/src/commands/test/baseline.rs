@@ -238,10 +238,13 @@ impl UndelayedRun {
         let mut plan = without_faults(&generated);
         plan.knobs.set(knobs::TEST_THREADS, THREAD_COUNTS[index as usize % THREAD_COUNTS.len()]);
 
-        // Without short stalls, a race that went wrong in the first run would look like a difference from Linux.
+        // Without stalls and other times of day, a flaky failure of the first run looks like a difference from Linux.
         let delay_max = system.test.as_ref().map_or(Nanos::ZERO, |test| test.delay);
         if index > 0 && delay_max > Nanos::ZERO {
             plan.knobs.set(knobs::STALL, SHORT_STALL.min(delay_max));
+        }
+        if index > 0 && generated.knobs.get(knobs::CLOCK_START) > Nanos::ZERO {
+            plan.knobs.set(knobs::CLOCK_START, generated.knobs.get(knobs::CLOCK_START));
         }
 
         let result = run::run_plan(&plan, &RunOptions::default(), Some(run_timeout));

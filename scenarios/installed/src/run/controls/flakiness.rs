@@ -33,6 +33,9 @@ const CHEAP_RUN_CALLS_MAX: u64 = 20_000;
 /// The number of reruns that must agree before a source gets the blame.
 const CONFIRMATIONS: u64 = 3;
 
+/// If a failure recurs this often with delays, and never without them, the chance of a coincidence is 1 in 128.
+const RECURRENCES: usize = 7;
+
 /// Each variant moves the clock by this much, which changes every digit of the time of day.
 const CLOCK_SHIFT_NS: u64 = 19_037_371_234_567;
 
@@ -174,7 +177,8 @@ impl Experiment<'_> {
         }
 
         // The delays may only have changed which time, port or random number the case got.
-        if !(1..=self.variants / 2).all(|variant| self.fails(&with_other_inputs(plan, variant))) {
+        let is_sensitive = !(1..=self.variants / 2).all(|variant| self.fails(&with_other_inputs(plan, variant)));
+        if is_sensitive {
             if self.passes(&Input::Port.vary(plan, 1)) {
                 return Diagnosis::new(Cause::Port);
             }
@@ -185,7 +189,19 @@ impl Experiment<'_> {
                 return self.diagnose_undelayed(&failing);
             }
         }
-        self.diagnose_delays(plan, &undelayed)
+        let original = plan.clone();
+        let diagnosis = self.diagnose_delays(plan, &undelayed);
+        if diagnosis.cause == Cause::Timing && is_sensitive && self.is_rare_with_other_inputs(&original) {
+            return inconclusive("it needs both these delays and these random numbers or other inputs");
+        }
+        diagnosis
+    }
+
+    /// Whether the delays of `plan` rarely cause the failure with other inputs. They may then just have led the case to
+    /// an unlucky random number. An expensive case has too few reruns to tell.
+    fn is_rare_with_other_inputs(&self, plan: &TestPlan) -> bool {
+        let failing = (1..=VARIANTS.pow(2)).filter(|variant| self.fails(&with_other_inputs(plan, *variant)));
+        self.variants == VARIANTS && failing.take(RECURRENCES).count() < RECURRENCES
     }
 
     /// Finds the cause of a failure that `plan` has without any delay.
@@ -347,9 +363,10 @@ impl Experiment<'_> {
         (1..=VARIANTS).find_map(|variant| Input::ALL.into_iter().find(|input| self.passes(&input.vary(plan, variant))))
     }
 
-    /// Returns a failing variant of the plan that differs in all sources but the threads.
+    /// Returns a failing variant of the plan that differs in all sources but the threads. This takes many tries,
+    /// because a small Go map, for example, has its unusual order only one time in eight.
     fn find_failing_inputs(&self, plan: &TestPlan) -> Option<TestPlan> {
-        (1..=self.variants).map(|variant| with_other_inputs(plan, variant)).find(|other| self.fails(other))
+        (1..=self.variants.pow(2)).map(|variant| with_other_inputs(plan, variant)).find(|other| self.fails(other))
     }
 
     fn survives_reordering(&self, plan: &TestPlan) -> bool {
