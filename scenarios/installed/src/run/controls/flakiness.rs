@@ -33,6 +33,9 @@ const CHEAP_RUN_CALLS_MAX: u64 = 20_000;
 /// The number of reruns that must agree before a source gets the blame.
 const CONFIRMATIONS: u64 = 3;
 
+/// The number of variants in a search for rare inputs. A small Go map has its unusual order only one time in eight.
+const RARE_INPUT_VARIANTS: u64 = 36;
+
 /// If a failure recurs this often with delays, and never without them, the chance of a coincidence is 1 in 128.
 const RECURRENCES: usize = 7;
 
@@ -191,17 +194,37 @@ impl Experiment<'_> {
         }
         let original = plan.clone();
         let diagnosis = self.diagnose_delays(plan, &undelayed);
-        if diagnosis.cause == Cause::Timing && is_sensitive && self.is_rare_with_other_inputs(&original) {
-            return inconclusive("it needs both these delays and these random numbers or other inputs");
+        if is_sensitive && self.variants == VARIANTS && !self.is_stuck(&original, &undelayed) {
+            return self.rule_out_rare_inputs(&original, &undelayed, diagnosis);
         }
         diagnosis
     }
 
-    /// Whether the delays of `plan` rarely cause the failure with other inputs. They may then just have led the case to
-    /// an unlucky random number. An expensive case has too few reruns to tell.
-    fn is_rare_with_other_inputs(&self, plan: &TestPlan) -> bool {
-        let failing = (1..=VARIANTS.pow(2)).filter(|variant| self.fails(&with_other_inputs(plan, *variant)));
-        self.variants == VARIANTS && failing.take(RECURRENCES).count() < RECURRENCES
+    /// Checks a `diagnosis` that blames the delays of `plan`. They may just have led the case to an unlucky random
+    /// number, in which case other inputs fail as often without delays as with them.
+    fn rule_out_rare_inputs(&self, plan: &TestPlan, undelayed: &TestPlan, diagnosis: Diagnosis) -> Diagnosis {
+        // More delays break a real timeout more often.
+        let mut busy = plan.clone();
+        busy.knobs.set(knobs::DELAY, self.longest_delay(plan));
+        busy.knobs.set(knobs::DELAY_PERCENT, 100);
+
+        let mut recurrences = 0;
+        for variant in 1..=RARE_INPUT_VARIANTS {
+            let control = with_other_inputs(undelayed, variant);
+            if self.fails(&control) {
+                return self.diagnose_undelayed(&control);
+            }
+            let delayed = if variant.is_multiple_of(2) { &busy } else { plan };
+            recurrences += usize::from(self.fails(&with_other_inputs(delayed, variant)));
+            if recurrences == RECURRENCES {
+                return diagnosis;
+            }
+        }
+        // A race can be this rare. Only a timing assumption needs proof, because `known` may tolerate it.
+        if diagnosis.cause == Cause::Timing {
+            return inconclusive("it needs both these delays and these random numbers or other inputs");
+        }
+        diagnosis
     }
 
     /// Finds the cause of a failure that `plan` has without any delay.
@@ -363,10 +386,9 @@ impl Experiment<'_> {
         (1..=VARIANTS).find_map(|variant| Input::ALL.into_iter().find(|input| self.passes(&input.vary(plan, variant))))
     }
 
-    /// Returns a failing variant of the plan that differs in all sources but the threads. This takes many tries,
-    /// because a small Go map, for example, has its unusual order only one time in eight.
+    /// Returns a failing variant of the plan that differs in all sources but the threads.
     fn find_failing_inputs(&self, plan: &TestPlan) -> Option<TestPlan> {
-        (1..=self.variants.pow(2)).map(|variant| with_other_inputs(plan, variant)).find(|other| self.fails(other))
+        (1..=self.variants).map(|variant| with_other_inputs(plan, variant)).find(|other| self.fails(other))
     }
 
     fn survives_reordering(&self, plan: &TestPlan) -> bool {
