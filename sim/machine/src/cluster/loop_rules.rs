@@ -19,13 +19,16 @@ use crate::{
 /// not enough, because the simulated clock stands still while a thread waits for a response from the cluster's caller.
 const HARNESS_TURNS_MAX: u32 = 1_000_000;
 
+/// After the experiment, the harness tries at this interval to give the looping thread a last turn.
+const LAST_TURN_INTERVAL_NS: u64 = 10_000_000;
+
 /// How often, and how many times, the harness looks whether a looping thread made a system call.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const POLLS_MAX: u32 = 3000;
 
 impl Cluster {
-    /// Diagnoses the loop of the running thread, which stops the clock but may make system calls now and then. The
-    /// experiment alone gives it too little CPU time to reach the next one on a slow host.
+    /// Diagnoses the loop of the running thread, which stops the clock but may make system calls now and then. In
+    /// that case, the experiment is skipped, because the thread would stop the clock again.
     pub(super) fn diagnose_standstill(&mut self) -> Option<String> {
         let described = self.describe_loop();
         if self.limits.loop_patience_ns == 0 || !self.reaches_next_call() {
@@ -93,13 +96,19 @@ impl Cluster {
             let thread = &schedule.threads[slot as usize];
             let is_alive = thread.tid == tid && !matches!(thread.state, State::Free | State::Ended);
             let is_looping = is_alive && schedule.looping_thread.is_some();
-            if !is_looping || schedule.now_ns >= until_ns {
+            if !is_looping || schedule.now_ns >= until_ns + patience_ns {
                 return Ok(is_looping);
             }
 
-            schedule.harness_ns = next_wire_ns.min(until_ns);
+            let is_overdue = schedule.now_ns >= until_ns;
+            let wake_ns = if is_overdue { schedule.now_ns + LAST_TURN_INTERVAL_NS } else { until_ns };
+            schedule.harness_ns = next_wire_ns.min(wake_ns);
             if let Some(next) = schedule.next_thread().filter(|next| *next != HARNESS) {
                 self.memory.hand_to(next);
+                // The thread may have left its loop, but it runs only a few instructions between two interrupts.
+                if is_overdue && next == slot {
+                    return Ok(!self.reaches_next_call());
+                }
                 self.wait_for_harness_turn()?;
             }
         }
