@@ -61,6 +61,25 @@ fn no_family_has_expensive_plans() {
     }
 }
 
+#[test]
+fn a_procedure_often_follows_a_table_that_adds_a_machine_or_is_in_the_focus() {
+    let commands: String = (0..30).map(|number| format!("[admin.other{number}]\ncommand = 'true'\n")).collect();
+    let tables = "[node.new]\nspare = true\nstores = 'nothing'\nready = 'true'\ncommand = 'sleep 1d'\n\
+        [admin.grow]\nnode = 'new'\nsteps = [{ do = 'start' }]\n\
+        [admin.repair]\nsteps = [{ do = 'run', local = true, command = 'touch a; mv a b' }]\n";
+    let folder = Folder::new(&format!("{CLUSTER}{tables}{commands}{CLIENT}"));
+    let counts = [("", "grow"), (" --focus other7", "other7")].map(|(focus, earlier)| {
+        let has_pair = |seed: &u64| {
+            let plan =
+                expect(folder.line(&format!("plan system.toml --seed {seed} --focus repair{focus}")), 0, &[]).text;
+            let names = plan.lines().filter(|line| line.contains("do = \"admin\"")).map(|step| field(step, "name"));
+            names.take(2).eq([earlier, "repair"])
+        };
+        (1..=60).filter(has_pair).count()
+    });
+    assert!(counts.iter().all(|count| *count >= 7), "{counts:?}");
+}
+
 fn assert_cheap(folder: &Folder, seed: u64, text: &str, events_max: u64) {
     let plan = plan(folder, seed);
     assert!(plan.contains(text), "{plan}");
