@@ -61,7 +61,7 @@ pub struct Copier {
     is_hidden: fn(&Path) -> bool,
     /// Whether the test has the environment of the user's shell, in which every file of the project must be writable.
     is_for_shell: bool,
-    /// What is already known about the project's size.
+    /// The earlier measurement of the project's size.
     pub survey: Survey,
     /// The path of the first copy of each hard-linked file, by its device and inode, so that its other names can link
     /// to that copy. `None` if each name gets a separate copy, as in old versions of the kernel model.

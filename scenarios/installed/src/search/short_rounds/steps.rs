@@ -260,8 +260,8 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
     }
 
     /// Adds steps that run a random admin command or procedure other than `except`, if there is one, and wait until it
-    /// finishes. It prefers those that `--focus` names, and those that add a machine, because the round's procedure then
-    /// meets another cluster.
+    /// finishes. It prefers those that `--focus` names, and those that add a machine, because the round's procedure
+    /// then meets another cluster.
     fn add_other_admin(&mut self, except: Situation, main_node: &str) {
         let mut candidates = self.chain.builder.runnable_admins();
         candidates.retain(|admin| Situation::Admin(*admin) != except);
