@@ -80,6 +80,22 @@ fn a_procedure_often_follows_a_table_that_adds_a_machine_or_is_in_the_focus() {
     assert!(counts.iter().all(|count| *count >= 7), "{counts:?}");
 }
 
+#[test]
+fn a_rising_number_is_queried_during_an_admin_command_that_writes_like_a_client() {
+    let tables = "[node.db]\ncommand = 'exec /here/keeper serve log'\n\
+        [admin.fill]\ncommand = 'for n in 1 2 3 4 5 6; do ./keeper set db other $n; done'\n\
+        [invariant.size]\nlocal = true\nproperty = 'never-falls'\ncommand = 'wc -l < log'\n";
+    let folder = Folder::new(&format!("{tables}{CLIENT}"));
+    let queries_during_command = |seed| {
+        let plan = expect(folder.line(&format!("plan system.toml --seed {seed} --focus fill")), 0, &[]).text;
+        Vec::from_iter(plan.lines()).windows(3).any(|steps| {
+            let waits_and_asks = steps[1].contains(" on = ") && steps[1].contains("\"ask\"");
+            steps[0].contains("\"fill\"") && waits_and_asks && steps[2].contains(" nth = ")
+        })
+    };
+    assert!((1..=12).any(queries_during_command));
+}
+
 fn assert_cheap(folder: &Folder, seed: u64, text: &str, events_max: u64) {
     let plan = plan(folder, seed);
     assert!(plan.contains(text), "{plan}");

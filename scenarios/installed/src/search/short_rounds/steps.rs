@@ -124,7 +124,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
             };
             let node = self.pick_node_for_point(aim.situation, point);
             let nth = self.pick_occurrence(aim.situation, point, occurrence);
-            let when = self.when_to_crash(point, start, node.as_deref(), nth, crash.kind);
+            let when = self.when_to_crash(aim.situation, point, start, node.as_deref(), nth, crash.kind);
             let down = self.chain.builder.short_outage();
             let action = self.chain.builder.fault_action(crash.kind, Target::new(SAME), down);
             attempts.push((further, aim_steps(start, self.chain.branch(when, action))));
@@ -391,7 +391,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
         let mut attempts = Vec::new();
         for node in &waiting_nodes {
-            let when = self.when_to_crash(point, start, node.as_deref(), nth, kind);
+            let when = self.when_to_crash(situation, point, start, node.as_deref(), nth, kind);
             let down = self.chain.builder.short_outage();
             let action = self.chain.builder.fault_action(kind, Target::new(SAME), down);
             let crash_step = self.chain.branch(when, action);
@@ -410,11 +410,21 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
     /// Returns the timing for a crash at the `nth` occurrence of `point` after the step numbered `start`, on `node` or
     /// on any machine. This may add steps that query the invariants before the crash, or that delay it slightly.
-    fn when_to_crash(&mut self, point: &FaultPoint, start: u64, node: Option<&str>, nth: u64, kind: StepKind) -> When {
+    fn when_to_crash(
+        &mut self,
+        situation: Situation,
+        point: &FaultPoint,
+        start: u64,
+        node: Option<&str>,
+        nth: u64,
+        kind: StepKind,
+    ) -> When {
         let chain = &mut self.chain;
         let at_point = chain.when_point_occurs(point, start, node, nth);
 
-        if chain.builder.queries_invariants_before(kind) && !point.is_also_in_work {
+        // An admin command may raise a number and then lose it, so no query from before the command would notice.
+        let is_late_in_admin = matches!(situation, Situation::Admin(_)) && nth > 1;
+        if chain.builder.queries_invariants_before(kind) && (!point.is_also_in_work || is_late_in_admin) {
             let query = Action::Ask { node: Target::new(SAME) };
             if nth > 1 {
                 let at_first_occurrence = chain.when_point_occurs(point, start, node, 1);
