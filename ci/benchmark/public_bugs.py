@@ -57,7 +57,7 @@ class Options:
 
 @dataclass(frozen=True)
 class Public:
-    """The bugs that share a system and its releases, and thus a campaign."""
+    """The bugs that share a system, its releases and a focus, and thus a campaign."""
 
     bugs: list[Bug]
     options: Options
@@ -94,7 +94,7 @@ class Campaign:
         file = first.copy(trial.prepare(), "system.toml") if first.directory else trial.init(first.system)
         trial.configure(file)
         (trial.directory / "plans").mkdir()
-        focus = [f"--focus={word}" for word in first.hint if trial.contender.is_hinted]
+        focus = [f"--focus={word}" for word in (first.hint if trial.contender.is_hinted else first.focus)]
         self.system = [f"system/{file.name}", *self.options.paths(first.package, first.upgrade), *focus]
 
     def search(self) -> None:
@@ -204,7 +204,7 @@ class Campaign:
 
 def campaigns(bugs: list[Bug], options: Options) -> list[Public]:
     """The campaigns for the bugs of a list."""
-    groups: dict[tuple[str, str, str], list[Bug]] = {}
+    groups: dict[tuple[str, ...], list[Bug]] = {}
     for bug in bugs:
-        groups.setdefault((bug.system, bug.package, bug.upgrade), []).append(bug)
+        groups.setdefault((bug.system, bug.package, bug.upgrade, *bug.focus), []).append(bug)
     return [Public(group, options) for group in groups.values()]
