@@ -244,7 +244,11 @@ fn short_stalls_that_add_up_to_a_timeout_are_not_called_a_race() {
 
 #[test]
 fn a_deadlock_in_python_has_its_line() {
-    let case = &expect(study("Deadlock", 2).1, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];
+    // The environment decides which seeds hit the window.
+    let folder = with_jobs("Deadlock");
+    folder.write("jobs.py", CAUSES);
+    let found = test(&folder, "--fail-fast --jobs 1", "/usr/bin/python3 -m unittest jobs.Deadlock");
+    let case = &expect(found, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];
     assert!(case["why"].to_string().contains("it hangs at jobs.py:38"), "{case}");
 }
 
