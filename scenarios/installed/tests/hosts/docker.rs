@@ -4,7 +4,7 @@
 use std::{fs, path::Path, process::Command};
 
 use crate::{
-    findings::{self, REDIS, trace_of},
+    findings::{self, trace_of},
     place::{Place, assert_contains, expect, succeed},
 };
 
@@ -94,23 +94,30 @@ fn an_image_gives_the_same_failure_from_docker_and_from_its_file() {
     assert_eq!(trace_of(as_user, "plan.toml"), from_docker);
 }
 
+/// A plan with kernel 4. With older ones, a library's address depends on the engine's storage driver.
+const LOST_WRITE: &str = "reenact = 1\nkernel = 4\nscenario = 'faults'\nseed = '1'\nsystem = '''
+[node.db]\ncommand = 'redis-server --protected-mode no'
+[client]\nwrite = 'redis-cli -e -h db set $KEY $VALUE'\nread = 'redis-cli -e -h db get $KEY'
+[run]\ntime = '3s'\n'''\nsteps = [{ at = '2s', do = 'power-loss', node = 'db', down = '100ms' }]";
+
 #[test]
 #[ignore = "slow: it needs Docker"]
 fn a_container_needs_only_the_options_that_doctor_names() {
     let place = findings::place();
+    place.write("plan.toml", LOST_WRITE);
     let image = Image::new(&place, &["cat", "sleep", "redis-server", "redis-cli"]);
     let remedy = format!("start the container with `{OPTIONS}`");
     assert_contains(&expect(image.command(&[], false).arg("doctor"), 3), &[&remedy]);
     let run = ["run", "scenarios/installed/systems/redis.toml", "--seed", "1"];
     assert_contains(&expect(image.command(&[], false).args(run), 3), &[&remedy]);
     succeed(image.command(&[], true).arg("doctor"));
-    let plain = trace_of(place.command("plain"), REDIS);
+    let plain = trace_of(place.command("plain"), "plan.toml");
     for user in [&["--user=0"][..], &["--user=1000", "--cap-drop=ALL", "--security-opt=no-new-privileges"]] {
-        assert_eq!(trace_of(image.command(user, true), REDIS), plain, "with {user:?}");
+        assert_eq!(trace_of(image.command(user, true), "plan.toml"), plain, "with {user:?}");
     }
     let profile =
         concat!("--security-opt=seccomp=", env!("CARGO_MANIFEST_DIR"), "/../../ci/deploy/docker/reenact-seccomp.json");
     // The profile for AppArmor would have to be loaded on this host.
     let narrow = [profile, "--security-opt=apparmor=unconfined", "--user=1000", "--cap-drop=ALL"];
-    assert_eq!(trace_of(image.command(&narrow, false), REDIS), plain, "with the seccomp profile");
+    assert_eq!(trace_of(image.command(&narrow, false), "plan.toml"), plain, "with the seccomp profile");
 }
