@@ -253,6 +253,12 @@ impl TestRun {
             config.baseline_differences.iter().any(|pattern| wildcard::matches(pattern, &failure.fingerprint()))
         };
         failures.retain(|failure| !is_caused_by_simulation(failure));
+        // With Go, Rust and Python runners, the part before a dot really is a package, module or class.
+        let has_free_names = runners::Selector::for_test(config).is_none() && !config.has_old_known_rules;
+        if has_free_names && let Some((entry, other)) = self.ambiguous_entry(&failures, known) {
+            let problem = format!("`{entry}` in `known` would also hide the failure of another case");
+            return fail("test-results", format!("{problem}; fix that case, or add `{other}`"));
+        }
         // New failures come first, so that a known one cannot hide them.
         failures.sort_by_cached_key(|failure| {
             let fingerprint = failure.fingerprint();
@@ -273,6 +279,26 @@ impl TestRun {
         }
         let first = &failures[0];
         Ok(Fact::TestEnded { failure: Text::from(&first.message[..]), site: first.site.clone(), status, failures })
+    }
+
+    /// Returns a `known` entry that names one case, and the fingerprint of another case that only this entry accepts.
+    /// Entries take a dot for the end of a class name, but ctest and reports also allow it within a name.
+    /// This matters only up to kernel 3, where fingerprints do not tell such cases apart.
+    fn ambiguous_entry(&self, failures: &[TestFailure], known: &[KnownEntry]) -> Option<(String, String)> {
+        let ResultState::Collected { report, .. } = &self.results else { return None };
+        // A new failure must stay the verdict.
+        if failures.iter().any(|failure| !may_accept(known, &failure.fingerprint())) {
+            return None;
+        }
+        failures.iter().find_map(|failure| {
+            let fingerprint = failure.fingerprint();
+            let accepts = |entry: &&KnownEntry| may_accept(std::slice::from_ref(*entry), &fingerprint);
+            let [entry] = Vec::from_iter(known.iter().filter(accepts))[..] else { return None };
+            let rest = fingerprint.strip_prefix(entry.text()).filter(|rest| rest.starts_with('.'))?;
+            let shorter = failure.case.as_ref()?.strip_suffix(rest)?;
+            let is_case = report.cases.iter().flatten().any(|case| case.name == shorter);
+            is_case.then(|| (entry.text().to_owned(), self.secrets.hide(&fingerprint)))
+        })
     }
 
     /// Returns the lines of the test's output that the report of `failure` shows, with secrets masked.
