@@ -28,6 +28,7 @@
 //! | `round_options`, `covering` | the options that make up a long round, and the order in which rounds combine them |
 //! | `long_rounds`, `short_rounds` | the two main families |
 //! | `rotation`, `sweeps` | the families for repeated leader changes and for power loss sweeps |
+//! | `tours` | the family that runs all admin tables in one plan |
 //! | `survival`, `operations` | plans that compare the state before and after a fault, and the operations that they apply |
 
 mod builder;
@@ -53,6 +54,7 @@ mod short_rounds;
 mod situation;
 mod survival;
 mod sweeps;
+mod tours;
 mod turns;
 
 use std::ops::RangeInclusive;
@@ -421,7 +423,7 @@ impl Planner {
                 delays::generate_node_delays(plan, &mut root.split("delays").stream());
             }
         }
-        if allows_node_delays(system) && !matches!(turn.family, Family::Sweep | Family::Rotation) {
+        if allows_node_delays(system) && !matches!(turn.family, Family::Sweep | Family::Rotation | Family::Tour) {
             let follows_recording = !turn.family.has_long_rounds();
             delays::generate_node_stalls(plan, &mut root.split("stalls").stream(), follows_recording);
         }
@@ -479,7 +481,7 @@ impl PlanRequest<'_> {
 /// scripts are forked, and the extra time that the steps need.
 fn generate_late_knobs(plan: &mut Plan<Installed>, builder: &PlanBuilder<'_>, root: Seed, turn: &Turn<'_>) {
     let system = builder.system;
-    let has_rounds = turn.family.has_long_rounds() || turn.family == Family::ShortRounds;
+    let has_rounds = turn.family.has_long_rounds() || matches!(turn.family, Family::ShortRounds | Family::Tour);
     if system.has_faults && has_rounds && !system.operator.admins.is_empty() {
         generate_admin_knobs(plan, system, &mut root.split("admin").stream(), turn.family);
     }

@@ -14,7 +14,6 @@ use super::{NANOS_PER_MILLI, recordings::RecordingsView};
 use crate::spec::{
     DEFAULT_TIME, Node, SystemFile,
     faults::applicable_faults,
-    operator::{ProcedureAction, SAME},
     steps::{Action, Damage, StepKind, Target},
 };
 
@@ -249,25 +248,6 @@ impl<'a> PlanBuilder<'a> {
     /// steps.
     pub fn is_command(&self, admin: usize) -> bool {
         self.system.operator.admins[admin].is_command
-    }
-
-    /// Whether the `[admin.NAME]` table with this index starts a spare machine, and does not remove it again.
-    pub fn adds_machine(&self, admin: usize) -> bool {
-        let admin = &self.system.operator.admins[admin];
-        let is_spare = |name: &str| {
-            let name = if name == SAME { admin.node.as_deref().unwrap_or_default() } else { name };
-            self.system.nodes.iter().any(|node| node.is_spare && (node.kind == name || node.name == name))
-        };
-        let mut is_added = false;
-        for step in admin.steps.iter().filter(|step| is_spare(&step.node)) {
-            match step.action {
-                ProcedureAction::Start(_) => is_added = true,
-                // Another table may remove the machine.
-                ProcedureAction::Lose { .. } | ProcedureAction::Admin(_) => is_added = false,
-                _ => {}
-            }
-        }
-        is_added
     }
 
     /// Returns the names of the machines that the plan may crash, pause or otherwise inject faults into: all nodes

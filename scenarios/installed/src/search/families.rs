@@ -30,6 +30,8 @@ pub enum Family {
     Rotation,
     /// Runs the clients and admin commands, and then tests a power loss at many of their file operations.
     Sweep,
+    /// Runs all admin tables, one after another.
+    Tour,
     /// Corrupts a file on one machine.
     Damage,
     /// Writes enough data to make the system's logs roll over, and then crashes it.
@@ -114,7 +116,7 @@ pub enum ChoicePolicy<'a> {
 }
 
 /// The strategies for generating random plans, each with its share of the seeds, its requirements and its generator.
-pub const FAMILIES: [FamilyDefinition; 7] = [
+pub const FAMILIES: [FamilyDefinition; 8] = [
     FamilyDefinition {
         family: Family::LongRounds,
         slots: Slots {
@@ -141,7 +143,7 @@ pub const FAMILIES: [FamilyDefinition; 7] = [
         slots: Slots {
             with_focus: &[0, 1, 2, 4, 5, 6, 7],
             with_subject: &[1, 2],
-            with_many_admins: &[1, 2, 3, 5, 7, 9, 10],
+            with_many_admins: &[1, 2, 3, 5, 9, 10],
             with_admins: &[1, 3, 8, 10],
             with_peers: &[2, 4],
             otherwise: &[1],
@@ -174,6 +176,14 @@ pub const FAMILIES: [FamilyDefinition; 7] = [
         // Replicas hide bugs, and each machine makes every tested power loss more expensive.
         choices: |turn| if turn.number % 3 == 2 { ChoicePolicy::MostMachines } else { ChoicePolicy::FewestMachines },
         add_steps: |builder, plan, turn| builder.add_sweep_steps(plan, turn.number),
+    },
+    FamilyDefinition {
+        family: Family::Tour,
+        slots: Slots { with_many_admins: &[7], ..NO_SLOTS },
+        is_available: |builder, subject| can_record(builder, subject) && is_enabled(builder, SearchPart::Rounds),
+        // Some tables need several machines.
+        choices: |_| ChoicePolicy::MostMachines,
+        add_steps: |builder, plan, turn| builder.add_tour_steps(plan, turn.number),
     },
     FamilyDefinition {
         family: Family::Damage,

@@ -59,8 +59,9 @@ pub fn generate_general_knobs(plan: &mut Plan<Installed>, system: &SystemFile, s
     if system.searches_with(SearchPart::HotLoads) {
         let has_holds = turn.batch.as_ref().is_some_and(|batch| batch.theme == Theme::Holds);
         let hot_load_one_in = if has_loose_timing || has_holds { 2 } else { 4 };
-        // A single client has nothing to race with, and each additional operation takes time away from the faults.
-        let skips_hot_load = family == Family::ShortRounds && system.client.count < 2;
+        // A single client has nothing to race with, and each additional operation takes time away from the faults. A
+        // tour is long enough already.
+        let skips_hot_load = family == Family::Tour || family == Family::ShortRounds && system.client.count < 2;
         if family == Family::Rotation {
             loads::generate_rotation_load_knobs(plan, stream);
         } else if !skips_hot_load && stream.ratio(1, hot_load_one_in) {
@@ -89,8 +90,8 @@ fn generate_burst_knob(plan: &mut Plan<Installed>, stream: &mut Stream, family: 
     let candidates: &[Option<u64>] = match family {
         Family::UnaimedRounds | Family::Damage => &[None, None, Some(2), Some(32)],
         Family::LongRounds => &[None, Some(2), Some(4)],
-        // A short round needs only a few operations.
-        Family::ShortRounds => &[Some(1), Some(2)],
+        // A short round or an admin table needs only a few operations.
+        Family::ShortRounds | Family::Tour => &[Some(1), Some(2)],
         Family::Rotation | Family::Sweep | Family::FullLogs => &[Some(2), Some(4)],
     };
     if let Some(burst) = stream.pick(candidates).copied().flatten() {

@@ -341,15 +341,18 @@ fn rounds_per_plan<'a>(recordings: &RecordingsView<'a>, variant: &'a Variant, gr
 }
 
 impl PlanBuilder<'_> {
-    /// Adds one short round for each fault in `batch`, and notes its target for the coverage summary. Also sets the
-    /// knobs that keep the rounds cheap.
-    pub fn add_short_rounds(&mut self, plan: &mut Plan<Installed>, batch: &Batch<'_>, focus: &Focus) {
+    /// Sets the knobs that limit the client operations and invariant queries in a plan with many waits and checks.
+    pub fn set_cheap_round_knobs(&self, plan: &mut Plan<Installed>) {
         if !self.system.operator.invariants.is_empty() {
             plan.knobs.set(knobs::INVARIANTS_EVERY, CHECKS_PER_INVARIANT_QUERY);
         }
         let client_count = self.system.client.count.max(1) * plan.knobs.get(knobs::CROWD);
         plan.knobs.set(knobs::LOAD, OPERATIONS_PER_CLIENT * client_count);
+    }
 
+    /// Adds one short round for each fault in `batch`, and notes its target for the coverage summary.
+    pub fn add_short_rounds(&mut self, plan: &mut Plan<Installed>, batch: &Batch<'_>, focus: &Focus) {
+        self.set_cheap_round_knobs(plan);
         let mut rounds = ShortRounds::new(Chain::new(self), focus, plan.knobs.get(knobs::SYNC_TIME));
         // A command that works only once goes first, and is interrupted a little later in each round. It then still has
         // work to do in the next one.

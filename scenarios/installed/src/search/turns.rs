@@ -44,7 +44,7 @@ const DEFAULT_CYCLE: Cycle = Cycle { length: 3, slots: |slots| slots.otherwise }
 const OPEN_SLOTS_CYCLE: Cycle = Cycle { length: 24, slots: |slots| slots.open };
 
 /// A system with at least this many `[admin.NAME]` tables gives more of its seeds to short rounds, which work through
-/// the crash points of each table.
+/// the crash points of each table. It also gets tours, because rounds would rarely reach a given pair of tables.
 const MANY_ADMINS_MIN: usize = 8;
 
 /// Keeps fallback plans distinct from regular ones. If the plan family or the list of targets that a seed selects has
@@ -167,6 +167,8 @@ impl<'a> Turn<'a> {
             Family::LongRounds if !recordings.can_check() => Self { pace: Pace::Timed, ..turn },
             // A sweep needs clients that pause for a check. Other clients' data may be wrong until they finish.
             Family::Sweep if !recordings.can_check() => substitute(SUBSTITUTE_OFFSET),
+            // Without such clients, a plan also stops at `time`, which would cut a tour short.
+            Family::Tour if !recordings.can_check() => substitute(3 * SUBSTITUTE_OFFSET),
             Family::ShortRounds => match short_rounds::select_batch(recordings, subject, focus, number) {
                 Some(batch) => Self { batch: Some(batch), ..turn },
                 None => substitute(2 * SUBSTITUTE_OFFSET),
@@ -259,6 +261,7 @@ mod tests {
             Some(Family::ShortRounds) => 'A',
             Some(Family::Rotation) => 'L',
             Some(Family::Sweep) => 'S',
+            Some(Family::Tour) => 'T',
             Some(Family::Damage) => 'D',
             Some(Family::FullLogs) => 'F',
         };
@@ -271,7 +274,7 @@ mod tests {
         for (cycle, expected) in [
             (SUBJECT_CYCLE, ".AAR."),
             (FOCUS_CYCLE, "AAARAAAA"),
-            (MANY_ADMINS_CYCLE, ".AAA.ALA.AA."),
+            (MANY_ADMINS_CYCLE, ".AAA.ALT.AA."),
             (ADMINS_CYCLE, ".ARA..L.A.A."),
             (PEERS_CYCLE, ".LARALR.LR"),
             (DEFAULT_CYCLE, ".A."),

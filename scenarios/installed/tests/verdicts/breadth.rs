@@ -1,6 +1,6 @@
 //! Checks that plans have similar, small costs, and that the search goes broad before it repeats itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::{
     folder::{CLIENT, Folder},
     outcome::{
         Outcome,
-        Sign::{Explored, Quotes},
+        Sign::{Cause, Explored, Quotes},
         expect, items,
     },
 };
@@ -62,22 +62,55 @@ fn no_family_has_expensive_plans() {
 }
 
 #[test]
-fn a_procedure_often_follows_a_table_that_adds_a_machine_or_is_in_the_focus() {
-    let commands: String = (0..30).map(|number| format!("[admin.other{number}]\ncommand = 'true'\n")).collect();
-    let tables = "[node.new]\nspare = true\nstores = 'nothing'\nready = 'true'\ncommand = 'sleep 1d'\n\
-        [admin.grow]\nnode = 'new'\nsteps = [{ do = 'start' }]\n\
-        [admin.repair]\nsteps = [{ do = 'run', local = true, command = 'touch a; mv a b' }]\n";
-    let folder = Folder::new(&format!("{CLUSTER}{tables}{commands}{CLIENT}"));
-    let counts = [("", "grow"), (" --focus other7", "other7")].map(|(focus, earlier)| {
-        let has_pair = |seed: &u64| {
-            let plan =
-                expect(folder.line(&format!("plan system.toml --seed {seed} --focus repair{focus}")), 0, &[]).text;
-            let names = plan.lines().filter(|line| line.contains("do = \"admin\"")).map(|step| field(step, "name"));
-            names.take(2).eq([earlier, "repair"])
+fn a_procedure_often_follows_another_table_in_the_focus() {
+    let repair = "[admin.repair]\nsteps = [{ do = 'run', local = true, command = 'touch a; mv a b' }]\n";
+    let folder = Folder::new(&format!("{CLUSTER}{repair}{}{CLIENT}", idle_tables(30)));
+    let has_pair = |seed: &u64| {
+        let plan =
+            expect(folder.line(&format!("plan system.toml --seed {seed} --focus repair --focus other7")), 0, &[]);
+        tables_in(&plan.text).starts_with(&["other7", "repair"])
+    };
+    let count = (1..=60).filter(has_pair).count();
+    assert!(count >= 7, "{count}");
+}
+
+fn idle_tables(count: usize) -> String {
+    (0..count).map(|number| format!("[admin.other{number}]\ncommand = 'true'\n")).collect()
+}
+
+fn tables_in(plan: &str) -> Vec<&str> {
+    plan.lines().filter(|line| line.contains("do = \"admin\"")).map(|step| field(step, "name")).collect()
+}
+
+#[test]
+fn two_tours_run_each_pair_of_tables_in_both_orders() {
+    let tables = "[node.db]\ncommand = 'exec /here/keeper serve log'\n\
+        [admin.export]\nlocal = true\ncommand = 'touch lock'\n\
+        [admin.repair]\nsteps = [{ do = 'check', local = true, command = 'test ! -e lock' }]\n\
+        [admin.unused]\ndrawn = false\ncommand = 'true'\n";
+    let folder = Folder::new(&format!("{tables}{}{CLIENT}", idle_tables(10)));
+    let plans = [8, 20, 32].map(|seed| plan(&folder, seed));
+    let [first, second, third] = plans.each_ref().map(|plan| tables_in(plan));
+    assert_eq!(BTreeSet::from_iter(&first).len(), 12, "{first:?}");
+    assert!(first.iter().rev().eq(&second), "{first:?} {second:?}");
+    assert!(third != first && third != second, "{third:?}");
+
+    for (plan, order) in plans.iter().zip([first, second]) {
+        folder.write("target/plan.toml", plan);
+        let replay = folder.line("replay target/plan.toml");
+        match order.into_iter().find(|name| !name.starts_with("other")) {
+            Some("export") => expect(replay, 1, &[Cause("check-fails/repair")]),
+            _ => expect(replay, 0, &[]),
         };
-        (1..=60).filter(has_pair).count()
-    });
-    assert!(counts.iter().all(|count| *count >= 7), "{counts:?}");
+    }
+}
+
+#[test]
+fn a_tour_has_a_limit_and_can_be_turned_off() {
+    let system = format!("[node.db]\ncommand = 'exec /here/keeper serve log'\n{}{CLIENT}", idle_tables(30));
+    assert_eq!(tables_in(&plan(&Folder::new(&system), 8)).len(), 24);
+    let folder = Folder::new(&format!("{system}without = ['rounds', 'crash-points', 'holds']\n"));
+    assert!((1..=12).all(|seed| tables_in(&plan(&folder, seed)).len() < 8));
 }
 
 #[test]

@@ -260,17 +260,14 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
     }
 
     /// Adds steps that run a random admin command or procedure other than `except`, if there is one, and wait until it
-    /// finishes. It prefers those that `--focus` names, and those that add a machine, because the round's procedure
-    /// then meets another cluster.
+    /// finishes. It prefers those that `--focus` names.
     fn add_other_admin(&mut self, except: Situation, main_node: &str) {
         let mut candidates = self.chain.builder.runnable_admins();
         candidates.retain(|admin| Situation::Admin(*admin) != except);
         let system = self.chain.builder.system;
         let mut preferred = candidates.clone();
-        preferred.retain(|admin| {
-            let is_named = self.focus.is_from_user && self.focus.names_situation(system, Situation::Admin(*admin));
-            is_named || self.chain.builder.adds_machine(*admin)
-        });
+        preferred
+            .retain(|admin| self.focus.is_from_user && self.focus.names_situation(system, Situation::Admin(*admin)));
         if !preferred.is_empty() && self.chain.builder.stream.ratio(2, 3) {
             candidates = preferred;
         }
