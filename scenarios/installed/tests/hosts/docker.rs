@@ -4,7 +4,7 @@
 use std::{fs, path::Path, process::Command};
 
 use crate::{
-    findings::{self, trace_of},
+    findings::{self, REDIS, trace_of},
     place::{Place, assert_contains, expect, succeed},
 };
 
@@ -120,4 +120,8 @@ fn a_container_needs_only_the_options_that_doctor_names() {
     // The profile for AppArmor would have to be loaded on this host.
     let narrow = [profile, "--security-opt=apparmor=unconfined", "--user=1000", "--cap-drop=ALL"];
     assert_eq!(trace_of(image.command(&narrow, false), "plan.toml"), plain, "with the seccomp profile");
+
+    // A plan with kernel 1 keeps its trace if the libraries come from the same file system.
+    let with_host_programs = image.command(&[&narrow[..], &["--volume=/usr:/usr:ro"]].concat(), false);
+    assert_eq!(trace_of(with_host_programs, REDIS), trace_of(place.command("plain"), REDIS));
 }
