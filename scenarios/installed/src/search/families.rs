@@ -183,7 +183,7 @@ pub const FAMILIES: [FamilyDefinition; 8] = [
         is_available: |builder, subject| can_record(builder, subject) && is_enabled(builder, SearchPart::Rounds),
         // Some tables need several machines.
         choices: |_| ChoicePolicy::MostMachines,
-        add_steps: |builder, plan, turn| builder.add_tour_steps(plan, turn.number),
+        add_steps: |builder, plan, turn| builder.add_tour_steps(plan, turn.number, turn.pace),
     },
     FamilyDefinition {
         family: Family::Damage,

@@ -164,11 +164,9 @@ impl<'a> Turn<'a> {
         let turn = Self { family, number, subject, focus, pace: Pace::Waiting, batch: None };
         match family {
             Family::UnaimedRounds | Family::Damage => Self { pace: Pace::Unaimed, ..turn },
-            Family::LongRounds if !recordings.can_check() => Self { pace: Pace::Timed, ..turn },
+            Family::LongRounds | Family::Tour if !recordings.can_check() => Self { pace: Pace::Timed, ..turn },
             // A sweep needs clients that pause for a check. Other clients' data may be wrong until they finish.
             Family::Sweep if !recordings.can_check() => substitute(SUBSTITUTE_OFFSET),
-            // Without such clients, a plan also stops at `time`, which would cut a tour short.
-            Family::Tour if !recordings.can_check() => substitute(3 * SUBSTITUTE_OFFSET),
             Family::ShortRounds => match short_rounds::select_batch(recordings, subject, focus, number) {
                 Some(batch) => Self { batch: Some(batch), ..turn },
                 None => substitute(2 * SUBSTITUTE_OFFSET),

@@ -84,11 +84,20 @@ fn tables_in(plan: &str) -> Vec<&str> {
 
 #[test]
 fn two_tours_run_each_pair_of_tables_in_both_orders() {
+    assert_tours_cover_pairs(CLIENT);
+}
+
+#[test]
+fn tours_also_run_with_a_client_that_cannot_pause() {
+    assert_tours_cover_pairs("[client]\ncommand = './keeper work'\ndump = './keeper dump db'\n[run]\ntime = '8s'\n");
+}
+
+fn assert_tours_cover_pairs(client: &str) {
     let tables = "[node.db]\ncommand = 'exec /here/keeper serve log'\n\
         [admin.export]\nlocal = true\ncommand = 'touch lock'\n\
         [admin.repair]\nsteps = [{ do = 'check', local = true, command = 'test ! -e lock' }]\n\
         [admin.unused]\ndrawn = false\ncommand = 'true'\n";
-    let folder = Folder::new(&format!("{tables}{}{CLIENT}", idle_tables(10)));
+    let folder = Folder::new(&format!("{tables}{}{client}", idle_tables(10)));
     let plans = [8, 20, 32].map(|seed| plan(&folder, seed));
     let [first, second, third] = plans.each_ref().map(|plan| tables_in(plan));
     assert_eq!(BTreeSet::from_iter(&first).len(), 12, "{first:?}");
