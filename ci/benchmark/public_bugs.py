@@ -57,7 +57,7 @@ class Options:
 
 @dataclass(frozen=True)
 class Public:
-    """The bugs that share a system, its releases and a focus, and thus a campaign."""
+    """The bugs that share a system, its releases and its admin tables, and thus a campaign."""
 
     bugs: list[Bug]
     options: Options
@@ -92,9 +92,11 @@ class Campaign:
         self.skipped = 0
         first = case.bugs[0]
         file = first.copy(trial.prepare(), "system.toml") if first.directory else trial.init(first.system)
+        if first.tables:
+            first.limit_tables(file)
         trial.configure(file)
         (trial.directory / "plans").mkdir()
-        focus = [f"--focus={word}" for word in (first.hint if trial.contender.is_hinted else first.focus)]
+        focus = [f"--focus={word}" for word in first.hint if trial.contender.is_hinted]
         self.system = [f"system/{file.name}", *self.options.paths(first.package, first.upgrade), *focus]
 
     def search(self) -> None:
@@ -206,5 +208,5 @@ def campaigns(bugs: list[Bug], options: Options) -> list[Public]:
     """The campaigns for the bugs of a list."""
     groups: dict[tuple[str, ...], list[Bug]] = {}
     for bug in bugs:
-        groups.setdefault((bug.system, bug.package, bug.upgrade, *bug.focus), []).append(bug)
+        groups.setdefault((bug.system, bug.package, bug.upgrade, *sorted(bug.tables)), []).append(bug)
     return [Public(group, options) for group in groups.values()]
