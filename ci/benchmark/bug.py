@@ -37,6 +37,7 @@ class Bug:
     upgrade: str = ""
     fixed: str = ""
     required: bool = False
+    focus: list[str] = field(default_factory=list)
     tables: list[str] = field(default_factory=list)
     hint: list[str] = field(default_factory=list)
     unproven: str = ""

@@ -57,7 +57,7 @@ class Options:
 
 @dataclass(frozen=True)
 class Public:
-    """The bugs that share a system, its releases and its admin tables, and thus a campaign."""
+    """The bugs that share a system, its releases, its admin tables and a focus, and thus a campaign."""
 
     bugs: list[Bug]
     options: Options
@@ -96,7 +96,7 @@ class Campaign:
             first.limit_tables(file)
         trial.configure(file)
         (trial.directory / "plans").mkdir()
-        focus = [f"--focus={word}" for word in first.hint if trial.contender.is_hinted]
+        focus = [f"--focus={word}" for word in (first.hint if trial.contender.is_hinted else first.focus)]
         self.system = [f"system/{file.name}", *self.options.paths(first.package, first.upgrade), *focus]
 
     def search(self) -> None:
@@ -208,5 +208,6 @@ def campaigns(bugs: list[Bug], options: Options) -> list[Public]:
     """The campaigns for the bugs of a list."""
     groups: dict[tuple[str, ...], list[Bug]] = {}
     for bug in bugs:
-        groups.setdefault((bug.system, bug.package, bug.upgrade, *sorted(bug.tables)), []).append(bug)
+        key = (bug.system, bug.package, bug.upgrade, " ".join(bug.tables), *bug.focus)
+        groups.setdefault(key, []).append(bug)
     return [Public(group, options) for group in groups.values()]
