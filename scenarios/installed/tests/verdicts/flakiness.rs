@@ -196,12 +196,13 @@ class Early(unittest.TestCase):
 class Deadlock(unittest.TestCase):
     def test(self):
         one, other = threading.Lock(), threading.Lock()
-        def take(first, second):
+        def take(first, second, calls_before):
+            [os.stat('.') for _ in range(calls_before)]
             with first:
-                len('a')
+                os.listdir('.')
                 with second: pass
-        for _ in range(60 * ('reenact' in os.uname().release)):
-            together(lambda: take(one, other), lambda: take(other, one))
+        for _ in range(100 * ('reenact' in os.uname().release)):
+            together(lambda: take(one, other, 0), lambda: take(other, one, 40))
 class SlowAndPolls(Slow):
     def tearDown(self):
         end = time.time() + 0.002
@@ -244,12 +245,10 @@ fn short_stalls_that_add_up_to_a_timeout_are_not_called_a_race() {
 
 #[test]
 fn a_deadlock_in_python_has_its_line() {
-    // The environment decides which seeds hit the window.
-    let folder = with_jobs("Deadlock");
-    folder.write("jobs.py", CAUSES);
-    let found = test(&folder, "--fail-fast --jobs 1", "/usr/bin/python3 -m unittest jobs.Deadlock");
+    // The window contains system calls, because stalls at instructions move with the environment.
+    let (_, found) = study("Deadlock", 2);
     let case = &expect(found, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];
-    assert!(case["why"].to_string().contains("it hangs at jobs.py:38"), "{case}");
+    assert!(case["why"].to_string().contains("it hangs at jobs.py:39"), "{case}");
 }
 
 #[test]
