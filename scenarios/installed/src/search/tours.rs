@@ -7,7 +7,7 @@
 use harness::{Plan, Seed, plan::Nanos};
 
 use super::{NANOS_PER_MILLI, builder::PlanBuilder, chain::Chain, long_rounds::Pace};
-use crate::spec::Installed;
+use crate::spec::{Installed, knobs};
 
 /// The maximum number of admin tables in one plan. If the system has more, each pair of tours picks its own.
 const TABLES_MAX: usize = 24;
@@ -29,6 +29,10 @@ impl PlanBuilder<'_> {
         let node = self.pick(&self.faultable_nodes());
         if pace == Pace::Waiting {
             self.set_cheap_round_knobs(plan);
+            // Each check follows another procedure, so none may skip the invariants.
+            if !self.system.operator.invariants.is_empty() {
+                plan.knobs.set(knobs::INVARIANTS_EVERY, 1);
+            }
             self.add_checked_tour(&tables, node);
         } else {
             self.add_timed_tour(&tables, &node);

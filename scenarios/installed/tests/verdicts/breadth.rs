@@ -8,7 +8,7 @@ use crate::{
     folder::{CLIENT, Folder},
     outcome::{
         Outcome,
-        Sign::{Cause, Explored, Quotes},
+        Sign::{Cause, Explored, Is, Met, Not, Quotes},
         expect, items,
     },
 };
@@ -17,6 +17,8 @@ use crate::{
 const CLUSTER: &str = "[node.db]\ncommand = 'exec /here/keeper serve log'\n\
     [node.peer]\nstores = 'nothing'\nready = 'true'\n\
     command = 'touch a; mv a b; trap \"touch c; rm c; exit\" TERM; sleep 1d & wait'\n";
+
+const UNPAUSABLE_CLIENT: &str = "[client]\ncommand = './keeper work'\ndump = './keeper dump db'\n[run]\ntime = '8s'\n";
 
 fn plan(folder: &Folder, seed: u64) -> String {
     expect(folder.line(&format!("plan system.toml --seed {seed}")), 0, &[]).text
@@ -89,7 +91,7 @@ fn two_tours_run_each_pair_of_tables_in_both_orders() {
 
 #[test]
 fn tours_also_run_with_a_client_that_cannot_pause() {
-    assert_tours_cover_pairs("[client]\ncommand = './keeper work'\ndump = './keeper dump db'\n[run]\ntime = '8s'\n");
+    assert_tours_cover_pairs(UNPAUSABLE_CLIENT);
 }
 
 fn assert_tours_cover_pairs(client: &str) {
@@ -112,6 +114,37 @@ fn assert_tours_cover_pairs(client: &str) {
             _ => expect(replay, 0, &[]),
         };
     }
+}
+
+#[test]
+fn a_tour_sees_damage_that_its_next_table_repairs() {
+    let system = format!(
+        "[node.db]\ncommand = 'exec /here/keeper serve log'\nrestart = 'always'\n\
+         [admin.spoil]\nsteps = [{{ do = 'run', local = true, command = 'touch spoilt' }}]\n\
+         [invariant.intact]\nlocal = true\ncommand = 'test ! -e spoilt'\n{}{CLIENT}",
+        idle_tables(8).replace("'true'", "'rm -f spoilt'\nlocal = true")
+    );
+    let folder = Folder::new(&system);
+    let tour = plan(&folder, 8);
+    assert!(tables_in(&tour)[..8].contains(&"spoil"), "{tour}");
+    let found = expect(folder.line("run system.toml faults --seed 8"), 1, &[Cause("intact")]);
+
+    let confirm = format!("confirm {} --system system.toml --runs 7", found.run()["plan"].as_str().unwrap());
+    expect(folder.line(&confirm), 1, &[Is("/answer", "not-fixed")]);
+    folder.write("system.toml", &system.replace("touch spoilt", "touch harmless"));
+    expect(folder.line("run system.toml faults --seed 8"), 0, &[Met(&["admin", "spoil"])]);
+}
+
+#[test]
+fn a_tour_that_runs_out_of_time_does_not_count_its_last_table_as_tested() {
+    let folder = Folder::new(&format!(
+        "[node.db]\ncommand = 'exec /here/keeper serve log'\n{}{UNPAUSABLE_CLIENT}",
+        idle_tables(8).replace("true", "sleep 4")
+    ));
+    let tour = plan(&folder, 8);
+    let tables = tables_in(&tour);
+    let found = folder.line("run system.toml faults --seed 8");
+    expect(found, 0, &[Met(&["admin", tables[0]]), Not(&Met(&["admin", tables[7]]))]);
 }
 
 #[test]
