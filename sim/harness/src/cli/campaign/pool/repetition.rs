@@ -1,7 +1,7 @@
 //! Compares two runs of the same job, and combines them into one result.
 
 use super::{FinishedJob, NOT_REPEATABLE, REAL_TIME_LIMIT_CHECKS, UNCONFIRMED_NOTE, is_failure};
-use crate::{result::RunResult, verdict::Class};
+use crate::{result::RunResult, run::RUN_TIMEOUT, verdict::Class};
 
 /// Combines the results of a job that first failed with trace hashing off, and was then repeated with hashing on.
 /// Returns the hashed result if the verdicts agree, or if that result already says that the run does not repeat.
@@ -40,7 +40,7 @@ pub fn reconcile(first: FinishedJob, second: FinishedJob) -> FinishedJob {
         have_same_verdict(&first.result, &second.result) && first.result.trace_hash == second.result.trace_hash;
     let is_repeated = is_identical || first.result.fails_alike_with_different_bytes(&second.result);
     if !is_repeated && !hit_same_real_time_limit(&first.result, &second.result) {
-        return not_repeatable(first, second);
+        return without_verdict(first, second);
     }
     // Two runs that were stopped in real time got to different points, so their bytes cannot be compared.
     let differing_writes = if is_repeated { first.result.writes_differing_from(&second.result) } else { Vec::new() };
@@ -50,18 +50,30 @@ pub fn reconcile(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     FinishedJob { result, history: second.history.or(first.history), involved_operations: operations, ..first }
 }
 
-/// Builds the [`NOT_REPEATABLE`] result for a job whose two runs differed. Its detail describes both of them.
-fn not_repeatable(first: FinishedJob, second: FinishedJob) -> FinishedJob {
-    let problem =
-        if is_failure(first.result.verdict.class) { "a failure did not repeat" } else { "a run gave another outcome" };
-    let detail = format!(
-        "{problem} in a fresh process\nfirst:  {}\nsecond: {}",
-        describe_outcome(&first.result),
-        describe_outcome(&second.result)
-    );
+/// Whether the timeout stopped `run` before it got further than `other`, so that the host's load can explain why they
+/// differ.
+fn timed_out_before(run: &RunResult, other: &RunResult) -> bool {
+    run.verdict.class == Class::Harness && run.verdict.check == RUN_TIMEOUT && run.stats.steps <= other.stats.steps
+}
 
-    let mut result = RunResult::harness(NOT_REPEATABLE, detail);
-    result.differing_writes = first.result.writes_differing_from(&second.result);
+/// Builds the result for a job whose two runs differed. Its detail describes both of them.
+fn without_verdict(first: FinishedJob, second: FinishedJob) -> FinishedJob {
+    let has_timed_out =
+        timed_out_before(&first.result, &second.result) || timed_out_before(&second.result, &first.result);
+    let (check, problem) = if has_timed_out {
+        (RUN_TIMEOUT, "one of two runs of the plan took too long; raise --run-timeout, or reduce the load")
+    } else if is_failure(first.result.verdict.class) {
+        (NOT_REPEATABLE, "a failure did not repeat in a fresh process")
+    } else {
+        (NOT_REPEATABLE, "a run gave another outcome in a fresh process")
+    };
+    let detail =
+        format!("{problem}\nfirst:  {}\nsecond: {}", describe_outcome(&first.result), describe_outcome(&second.result));
+
+    let mut result = RunResult::harness(check, detail);
+    if !has_timed_out {
+        result.differing_writes = first.result.writes_differing_from(&second.result);
+    }
     result.last_events = first.result.last_events;
     result.timeline = first.result.timeline;
     // The run may never fail again, so keep the snapshot of its disks, from which the `open` command starts.
@@ -86,7 +98,6 @@ fn describe_outcome(result: &RunResult) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::RUN_TIMEOUT;
 
     /// Builds a finished job that has no verdict, with this message and trace hash.
     fn done(detail: &str, trace_hash: u64) -> FinishedJob {
@@ -109,6 +120,27 @@ mod tests {
             FinishedJob::new(3, RunResult { trace_hash, ..RunResult::harness(RUN_TIMEOUT, detail) }, String::new())
         };
         assert_eq!(reconcile(stopped("a is busy", 7), stopped("b is busy", 8)).result.verdict.detail, "a is busy");
+    }
+
+    #[test]
+    fn one_timeout_is_a_divergence_only_if_that_run_got_further() {
+        let ended = |class, check, steps| {
+            let mut result = RunResult::harness(check, "text");
+            (result.verdict.class, result.stats.steps) = (class, steps);
+            FinishedJob::new(3, result, String::new())
+        };
+        for (steps, check) in [(0, RUN_TIMEOUT), (99, RUN_TIMEOUT), (101, NOT_REPEATABLE)] {
+            for class in [Class::Pass, Class::Safety] {
+                let stopped = || ended(Class::Harness, RUN_TIMEOUT, steps);
+                let complete = || ended(class, "check", 100);
+                for both in [reconcile(stopped(), complete()), reconcile(complete(), stopped())] {
+                    assert_eq!(
+                        (both.result.verdict.class, both.result.verdict.check.as_str()),
+                        (Class::Harness, check)
+                    );
+                }
+            }
+        }
     }
 
     #[test]
