@@ -63,8 +63,8 @@ mod world;
 use std::{process::ExitCode, time::Duration};
 
 use harness::{
-    Plan, RunOptions, System as _,
-    cli::{activity, interrupt, provisional},
+    Plan, RunOptions,
+    cli::{activity, auxiliary_runs, interrupt, provisional},
     isolated::Request,
     plan::Nanos,
     result::RunResult,
@@ -242,7 +242,7 @@ pub fn run_with_recovery_time(plan: &Plan<Installed>, recovery: Nanos) -> RunRes
     let (result, ()) = users::run_as_root_or_user(|as_ordinary_user| {
         let new_job = |plan: &_| Job {
             recovery_ns: Some(recovery.0),
-            ..Job::new(plan, Purpose::Test, as_ordinary_user, Some(Installed::RUN_TIMEOUT))
+            ..Job::new(plan, Purpose::Test, as_ordinary_user, Some(auxiliary_runs::limit::<Installed>()))
         };
         let (run, _) = run_allowing_watchdogs(plan, &RunOptions::default(), new_job);
         (run.result, ())

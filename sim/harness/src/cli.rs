@@ -21,6 +21,7 @@
 //! | `fix_confidence` | the statistics that decide whether a failure is fixed |
 //! | `known`, `focus` | the options `--known`, `--focus` and `--until` |
 //! | `cache` | the option `--no-cache`, and the size limit of the cache |
+//! | `auxiliary_runs` | the time limit of the runs that generate plans or explain a failure |
 //! | `help` | groups the commands in `--help` |
 //! | `provisional` | a violation that a worker is still verifying |
 //! | `called` | the program name and shell quoting, for suggested commands |
@@ -29,6 +30,8 @@
 
 #[doc(hidden)]
 pub mod activity;
+#[doc(hidden)]
+pub mod auxiliary_runs;
 #[doc(hidden)]
 pub mod cache;
 #[doc(hidden)]

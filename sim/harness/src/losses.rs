@@ -11,7 +11,7 @@ use std::{
 };
 
 use crate::{
-    cli::campaign::interrupt,
+    cli::{auxiliary_runs, campaign::interrupt},
     plan::Plan,
     run::{Outcome, RunOptions},
     survival::{DiskModel, Lost, OtherLoss, OtherLosses, PowerLoss},
@@ -150,9 +150,10 @@ impl<S: System> LossSearch<'_, S> {
 
     /// Returns the real time that the next run may take.
     fn time_left(&self) -> Duration {
+        let limit = auxiliary_runs::limit::<S>();
         match self.effort {
-            Effort::Until(deadline) => deadline.saturating_duration_since(Instant::now()).min(S::RUN_TIMEOUT),
-            Effort::Full | Effort::Calls(_) => S::RUN_TIMEOUT,
+            Effort::Until(deadline) => deadline.saturating_duration_since(Instant::now()).min(limit),
+            Effort::Full | Effort::Calls(_) => limit,
         }
     }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use functions::{Owner, Role};
-use harness::{Plan, RunOptions, System as _, run::RUN_TIMEOUT};
+use harness::{Plan, RunOptions, cli::auxiliary_runs, run::RUN_TIMEOUT};
 use machine::cluster::{CodeFile, Entry};
 use serde::{Deserialize, Serialize};
 
@@ -124,7 +124,7 @@ pub fn run_coverage(plan: &Plan<Installed>, request: &CoverageRequest) -> RunCov
         return from_error(error);
     }
     let run_as = |request: &CoverageRequest, as_ordinary_user| {
-        let job = Job::new(plan, Purpose::Cover, as_ordinary_user, Some(Installed::RUN_TIMEOUT));
+        let job = Job::new(plan, Purpose::Cover, as_ordinary_user, Some(auxiliary_runs::limit::<Installed>()));
         Job { coverage: request.clone(), ..job }.run_isolated(plan, &RunOptions::default()).unwrap_or_else(from_error)
     };
     let run = |request: &CoverageRequest| {

@@ -3,9 +3,9 @@
 //! `learn` runs once against the started system, for example to fetch its API description. `generate` reads that output
 //! and prints the operations for one plan. Both run on simulated machines, so a seed always yields the same operations.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use harness::{Plan, RunOptions, System as _, plan::Vocabulary};
+use harness::{Plan, RunOptions, cli::auxiliary_runs, plan::Vocabulary};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -25,6 +25,8 @@ pub struct GenerateRequest {
     plan: String,
     /// The output of `learn`, which the command reads on standard input.
     learned: String,
+    /// The real time that the command may take.
+    limit: Duration,
 }
 
 /// The standard output of the user's `learn` or `generate` command, or the reason why it failed.
@@ -68,7 +70,8 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Cacheable<Output> {
     cache::track_inputs(world.cluster());
 
     let command = GeneratorCommands::from_system(&plan.setup).learn;
-    let output = script::start_all(&mut world, &job.disks).and_then(|()| run_command(&mut world, "learn", command, ""));
+    let output = script::start_all(&mut world, &job.disks)
+        .and_then(|()| run_command(&mut world, "learn", command, "", job.auxiliary_limit));
     let value = match output {
         Ok(output) => Ok(job.mask.hide(&job.mask.with_references(&output))),
         Err(stop) => Err(learn_error(&mut world, stop).masked(&job.mask)),
@@ -93,8 +96,11 @@ fn learn_error(world: &mut World<'_>, stop: Stop) -> RunError {
 pub fn generate(plan: &Plan<Installed>, learned: &str) -> Output {
     images::fetch(&plan.setup).map_err(RunError::missing_images)?;
     let revealed = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?, ..plan.clone() };
-    let request =
-        GenerateRequest { plan: revealed.to_string(), learned: secrets::expand_in_plain_text(learned, &plan.setup) };
+    let request = GenerateRequest {
+        plan: revealed.to_string(),
+        learned: secrets::expand_in_plain_text(learned, &plan.setup),
+        limit: auxiliary_runs::limit::<Installed>(),
+    };
 
     let (output, _): (Output, _) =
         machine::ask_watched(&IsolatedRequest::Generate(request), &[], &[], PROGRESS_WATCHER)
@@ -118,13 +124,13 @@ fn generate_inside(request: &GenerateRequest) -> Result<String, Stop> {
         .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
 
     let command = GeneratorCommands::from_system(&plan.setup).generate;
-    run_command(&mut world, "generate", command, &request.learned)
+    run_command(&mut world, "generate", command, &request.learned, request.limit)
 }
 
 /// Runs `command` on the machine for admin commands, with `input` as its standard input, and returns its output. `key`
-/// is the command's key in the system file, for the error message.
-fn run_command(world: &mut World<'_>, key: &str, command: &str, input: &str) -> Result<String, Stop> {
-    world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+/// is the command's key in the system file, for the error message. `limit` is in real time.
+fn run_command(world: &mut World<'_>, key: &str, command: &str, input: &str, limit: Duration) -> Result<String, Stop> {
+    world.cluster().limits.deadline = Instant::now().checked_add(limit);
     let client_number = 0;
     let mut program = client_shell_program(world.machines(), command, client_number);
     input.clone_into(&mut program.input);

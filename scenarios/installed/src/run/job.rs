@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use harness::{Plan, RunOptions, System as _, isolated::Request, plan::Nanos};
+use harness::{Plan, RunOptions, cli::auxiliary_runs, isolated::Request, plan::Nanos};
 use machine::{Bytecode, Survey, cluster::PrivateStallPoints};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -68,6 +68,8 @@ pub struct Job {
     pub purpose: Purpose,
     /// The real time that the run may take.
     pub(super) limit: Option<Duration>,
+    /// The real time that a recording run or the `learn` command may take.
+    pub(super) auxiliary_limit: Duration,
     /// Whether the nodes' programs run as an ordinary user instead of root.
     #[serde(rename = "has_user")]
     pub(super) as_ordinary_user: bool,
@@ -122,6 +124,7 @@ impl Job {
             mask: secrets::Mask::for_system(&plan.setup),
             purpose,
             limit,
+            auxiliary_limit: auxiliary_runs::limit::<Installed>(),
             as_ordinary_user,
             disks,
             enter_request: None,
@@ -198,14 +201,19 @@ impl Job {
         let setup = secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?;
         let plan = Plan { setup, ..plan.clone() };
         let disks = self.disks.clone();
-        let limit = self.limit.unwrap_or(Installed::RUN_TIMEOUT);
-        let request = IsolatedRequest::Run(Box::new(Request::new(&plan, &RunOptions::default(), self)));
+        let limit = self.limit.unwrap_or(self.auxiliary_limit);
+        let mut request = Request::new(&plan, &RunOptions::default(), self);
+        // A run that times out is not cached, so commands with different timeouts can share an entry.
+        let auxiliary_limit = std::mem::take(&mut request.purpose.auxiliary_limit);
+        let identity = serde_json::to_string(&request).expect("a request is plain data");
+        request.purpose.auxiliary_limit = auxiliary_limit;
+        let request = IsolatedRequest::Run(Box::new(request));
 
         let attached = once::disk_bytes(&disks);
         let here = plan.setup.project_entries();
         let cached =
             cache::CachedRequest { system: &plan.setup, here: &here, request: &request, attached: &attached, limit };
-        let (response, _) = cached.get_or_compute(&request)?;
+        let (response, _) = cached.get_or_compute(&identity)?;
         Ok(response)
     }
 

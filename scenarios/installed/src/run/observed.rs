@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use harness::{
-    Plan, RunOptions, System as _,
+    Plan, RunOptions,
     plan::Nanos,
     run::{DISK_SPACE, Failure, RUN_TIMEOUT},
 };
@@ -87,8 +87,8 @@ pub(super) fn outcome_after_setup(world: &mut World<'_>, failure: Option<Failure
 /// Returns the error that stopped the run without a verdict, if there was one.
 pub(super) fn play_with_observer<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
     world.attach_observer(observer);
-    world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
-    world.cluster().limits.standstill = Some(Installed::RUN_TIMEOUT / STANDSTILL_DIVISOR);
+    world.cluster().limits.deadline = Instant::now().checked_add(job.auxiliary_limit);
+    world.cluster().limits.standstill = Some(job.auxiliary_limit / STANDSTILL_DIVISOR);
     cache::track_inputs(world.cluster());
 
     let played = script::run_through_fault_phase(world, job.script_inputs(&RunOptions::default()));

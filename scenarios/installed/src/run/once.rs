@@ -12,7 +12,8 @@ use std::{
 };
 
 use harness::{
-    Plan, RunOptions, System as _,
+    Plan, RunOptions,
+    cli::auxiliary_runs,
     plan::{Vocabulary, vocabulary::HAND_WRITTEN},
 };
 use machine::{
@@ -101,7 +102,7 @@ pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Opti
     }
     let system = secrets::revealed(&plan.setup).unwrap_or_else(|_| plan.setup.clone());
     let system = users::apply_user(system, as_ordinary_user);
-    let limit = limit.unwrap_or(Installed::RUN_TIMEOUT);
+    let limit = limit.unwrap_or_else(auxiliary_runs::limit::<Installed>);
 
     // Nodes of the same kind are adjacent, and share the disk of the first one.
     let is_first_of_kind = |node: &usize| *node == 0 || system.nodes[*node - 1].kind != system.nodes[*node].kind;

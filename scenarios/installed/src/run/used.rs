@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{Plan, RunOptions, System as _, plan::Nanos, result::RunResult};
+use harness::{Plan, RunOptions, System as _, cli::auxiliary_runs, plan::Nanos, result::RunResult};
 use machine::{HERE, disk::Image, kernel::delays::GROUPINGS};
 use serde::{Deserialize, Serialize};
 
@@ -104,7 +104,7 @@ pub fn files_used_by_system(system: &SystemFile) -> Vec<String> {
     let mut plan = Plan::<Installed>::new(Installed::swarm().name, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let used_at_start = |as_ordinary_user| -> Option<Vec<String>> {
-        let job = Job::new(&plan, Purpose::ListFiles, as_ordinary_user, Some(Installed::RUN_TIMEOUT));
+        let job = Job::new(&plan, Purpose::ListFiles, as_ordinary_user, Some(auxiliary_runs::limit::<Installed>()));
         job.run_isolated(&plan, &RunOptions::default()).unwrap_or_else(|_| Some(Vec::new()))
     };
     let mut names = used_at_start(false).or_else(|| used_at_start(true)).unwrap_or_default();

@@ -58,6 +58,7 @@ mod python;
 mod races;
 mod rates;
 mod reports;
+mod run_timeout;
 mod runners;
 mod sdk;
 mod search;
