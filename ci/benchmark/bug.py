@@ -37,8 +37,6 @@ class Bug:
     upgrade: str = ""
     fixed: str = ""
     required: bool = False
-    focus: list[str] = field(default_factory=list)
-    tables: list[str] = field(default_factory=list)
     hint: list[str] = field(default_factory=list)
     unproven: str = ""
     directory: Path | None = None
@@ -50,17 +48,6 @@ class Bug:
         """Whether the output of a plan's replay shows the bug. Only the patterns of lists also see the plan."""
         text = output if self.directory else plan.read_text() + output
         return self.may_have(fingerprint_in(output)) and re.search(self.shows, text) is not None
-
-    def limit_tables(self, file: Path) -> None:
-        """Keeps the admin tables that `tables` does not name out of the random plans of a system file."""
-        text = file.read_text()
-        admins = tomllib.loads(text).get("admin", {})
-        if unknown := set(self.tables) - set(admins):
-            raise TrialError(f"{self.name} names tables that {file.name} lacks: {', '.join(sorted(unknown))}")
-        for name, table in admins.items():
-            if name not in self.tables and table.get("drawn", True):
-                text = text.replace(f"[admin.{name}]\n", f"[admin.{name}]\ndrawn = false\n")
-        file.write_text(text)
 
     def copy(self, target: Path, name: str) -> Path:
         """Copies `system.toml` or `plan.toml` with the files that it needs, and returns the copy."""

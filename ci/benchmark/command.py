@@ -83,6 +83,7 @@ def options() -> argparse.ArgumentParser:
     add("--group", default=bug.TUNING, metavar="NAME", help=f"the group within that list (default: {bug.TUNING})")
     add("--releases", type=Path, default=ROOT / "target/jobs/releases", metavar="DIR", help="gets the old releases")
     add("--cpu-minutes", type=float, default=10, metavar="M", help="the budget of a campaign of a list (default: 10)")
+    add("--required-factor", type=float, default=1, metavar="F", help="multiplies it while a required bug is missing")
     add("--shrink", action="store_true", help="shrinks each find of a public bug")
     replays = f"replays for each fingerprint that may show no bug (default: {REPLAYS_MAX}; for a list, no limit)"
     add("--replays", type=int, metavar="N", help=replays)
@@ -127,7 +128,8 @@ def chosen_cases(parser: argparse.ArgumentParser, args: argparse.Namespace) -> l
     args.out.mkdir(parents=True, exist_ok=True)
     if planted := [case for case in planted if case.name in names]:
         planted_bugs.build(args.planted, servers)
-    long = public_bugs.Options(args.releases.resolve(), args.cpu_minutes * 60, args.shrink, args.replays)
+    releases = args.releases.resolve()
+    long = public_bugs.Options(releases, args.cpu_minutes * 60, args.shrink, args.replays, args.required_factor)
     replays_max = REPLAYS_MAX if args.replays is None else args.replays
     short = replace(long, cpu_seconds_max=args.cpu_seconds or CPU_SECONDS, replays_max=replays_max)
     if args.check_plans:

@@ -38,6 +38,8 @@ class Options:
     shrinks: bool
     # A campaign replays at most this many runs with one fingerprint that show no bug.
     replays_max: int | None
+    # Multiplies the budget of a campaign while it still misses a required bug.
+    required_factor: float
 
     def paths(self, package: str, upgrade: str) -> list[str]:
         """The options of Reenact that select these releases."""
@@ -57,7 +59,7 @@ class Options:
 
 @dataclass(frozen=True)
 class Public:
-    """The bugs that share a system, its releases, its admin tables and a focus, and thus a campaign."""
+    """The bugs that share a system and its releases, and thus a campaign."""
 
     bugs: list[Bug]
     options: Options
@@ -92,11 +94,9 @@ class Campaign:
         self.skipped = 0
         first = case.bugs[0]
         file = first.copy(trial.prepare(), "system.toml") if first.directory else trial.init(first.system)
-        if first.tables:
-            first.limit_tables(file)
         trial.configure(file)
         (trial.directory / "plans").mkdir()
-        focus = [f"--focus={word}" for word in (first.hint if trial.contender.is_hinted else first.focus)]
+        focus = [f"--focus={word}" for word in first.hint if trial.contender.is_hinted]
         self.system = [f"system/{file.name}", *self.options.paths(first.package, first.upgrade), *focus]
 
     def search(self) -> None:
@@ -130,7 +130,7 @@ class Campaign:
             goes_on, rest = True, b""
             while goes_on and self.remaining:
                 goes_on, cpu_seconds = fuzz.goes_on(), fuzz.cpu_seconds()
-                if cpu_seconds > self.options.cpu_seconds_max:
+                if cpu_seconds > self.budget_seconds():
                     return
                 while checks and checks[0].done():
                     checks.pop(0).result()
@@ -140,6 +140,12 @@ class Campaign:
                     if event["class"] not in ("pass", "unarmed"):
                         self.fingerprints[event["fingerprint"]] += 1
                         yield Run(event, self.runs, cpu_seconds)
+
+    def budget_seconds(self) -> float:
+        """The CPU time after which the campaign gives up on its remaining bugs."""
+        # The thread that replays may remove a bug meanwhile.
+        misses_required = any(bug.required for bug in self.remaining.copy())
+        return self.options.cpu_seconds_max * (self.options.required_factor if misses_required else 1)
 
     def check(self, run: Run) -> None:
         """Keeps the plan of a failing run, and reports the remaining bugs that it shows."""
@@ -206,8 +212,7 @@ class Campaign:
 
 def campaigns(bugs: list[Bug], options: Options) -> list[Public]:
     """The campaigns for the bugs of a list."""
-    groups: dict[tuple[str, ...], list[Bug]] = {}
+    groups: dict[tuple[str, str, str], list[Bug]] = {}
     for bug in bugs:
-        key = (bug.system, bug.package, bug.upgrade, " ".join(bug.tables), *bug.focus)
-        groups.setdefault(key, []).append(bug)
+        groups.setdefault((bug.system, bug.package, bug.upgrade), []).append(bug)
     return [Public(group, options) for group in groups.values()]
