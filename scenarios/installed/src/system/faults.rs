@@ -90,10 +90,16 @@ impl<'p> InjectedFaults<'p> {
     /// that the step actually hit.
     pub fn resolved_action(&self, position: usize) -> Action {
         let action = &self.plan.steps[position].action;
-        match self.notes.targets.get(&position).and_then(|node| self.plan.setup.nodes.get(*node)) {
-            Some(node) => action.aimed_at(&node.name),
+        match self.machine(position) {
+            Some(name) => action.aimed_at(name),
             None => action.clone(),
         }
+    }
+
+    /// Returns the name of the machine that the step at `position` hit.
+    pub fn machine(&self, position: usize) -> Option<&str> {
+        let node = self.plan.setup.nodes.get(*self.notes.targets.get(&position)?)?;
+        Some(&node.name)
     }
 
     /// Returns the plan positions of the steps that come after the first `count` faults. A step counts if it took

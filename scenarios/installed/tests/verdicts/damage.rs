@@ -145,6 +145,31 @@ fn a_failure_of_every_restart_blames_no_file() {
 }
 
 #[test]
+fn a_simultaneous_loss_on_another_machine_is_blamed_only_if_the_failure_needs_it() {
+    // Both machines lose a file's contents, but only `peer` warns about it, and then opens its port.
+    let system = |condition: &str| {
+        format!(
+            "[node.peer]\nready = 'true'\ncommand = '''\
+             if [ -e b.inf -a ! -s b.inf ]; then echo warning: b.inf is empty; exec /here/keeper serve log; fi\n\
+             : >b.inf; sync; echo 1 >b.inf; exec sleep 1d'''\n\
+             [node.db]\nready = 'true'\ncommand = '''if [ -e a.inf ]; then sleep 1; {condition} && exit 1; fi\n\
+             : >a.inf; sync; echo 1 >a.inf; exec sleep 1d'''\n[run]\ntime = '5s'\ndisk = 'ext4'\n"
+        )
+    };
+    let steps = ["peer", "db"].map(|node| format!("{{ at = '1s', do = 'power-loss', node = '{node}', down = '1s' }}"));
+    for (condition, blamed) in [
+        ("[ ! -s a.inf ]", "step 2 (power-loss on db): `a.inf`"),
+        ("/here/keeper dump peer", "step 1 (power-loss on peer): `b.inf`"),
+        ("true", "step 2: power-loss"),
+    ] {
+        let folder = Folder::new("").explaining();
+        folder.write_plan(&system(condition), &steps.join(", "));
+        let found = expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("(confirmed by"), Prints(blamed)]);
+        assert_eq!(found.text.contains("(power-loss on peer)"), blamed.contains("peer"), "{found}");
+    }
+}
+
+#[test]
 fn a_series_of_excused_exits_is_not_the_first_error() {
     let system = "[node.db]\nready = 'true'\nrestart = 'always'\n\
         command = 'echo >>n; sleep 2; [ $(wc -l <n) -gt 2 ] || exit 1; sleep 5; echo BROKEN; exec sleep 1d'\n\

@@ -4,7 +4,7 @@
 //! short runs. Only if the guesses are wrong does a bisection find the shortest prefix of the faults that still fails.
 //! It relies on determinism: a plan with its later faults disabled behaves identically up to the first of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
     Plan,
@@ -67,6 +67,7 @@ pub fn find(original: &AnyPlan, result: &RunResult, search: Search, run: RunVari
         calls: 0,
         other_symptom: None,
         same_loss: None,
+        harmless_losses: BTreeSet::new(),
     };
     let mut diagnosis = match experiments.test_guesses() {
         Some(diagnosis) => diagnosis,
@@ -104,6 +105,8 @@ struct Experiments<'a, 'r> {
     other_symptom: Option<Diagnosis>,
     /// The fault of that cut, if it lost the same file as in the original run.
     same_loss: Option<usize>,
+    /// The positions of the power losses whose lost data the failure does not need.
+    harmless_losses: BTreeSet<usize>,
 }
 
 impl<'a> Experiments<'a, '_> {
@@ -136,9 +139,35 @@ impl<'a> Experiments<'a, '_> {
         kinds.any(|kind| matches!(kind, StepKind::Admin | StepKind::Upgrade))
     }
 
-    /// Returns what a fault did to files in the original run.
+    /// Returns what a fault did to files in the original run, except for losses that proved harmless.
     fn damage(&self, index: usize) -> Option<&'a FileDamage> {
-        file_damages(self.result).iter().find(|damage| self.faults.index_of(damage.step) == Some(index))
+        let mut damages = file_damages(self.result).iter().filter(|it| !self.harmless_losses.contains(&it.step));
+        damages.find(|damage| self.faults.index_of(damage.step) == Some(index))
+    }
+
+    /// If a fault hit the failed machine, but its likeliest damage is a loss on another one, reruns the plan without
+    /// the other machines' losses. A cut cannot tell them apart, because it treats simultaneous steps as one fault.
+    fn rule_out_other_machines(&mut self, index: usize) {
+        let Some(machine) = failed_machine(self.result) else { return };
+        let positions = self.faults.steps(index).map(|timing| timing.position);
+        let (own, others): (Vec<usize>, Vec<usize>) =
+            positions.partition(|position| self.faults.machine(*position) == Some(machine));
+        let blames_other = self.damage(index).is_some_and(|it| it.has_lost_data && others.contains(&it.step));
+        if own.is_empty() || !blames_other || self.calls >= SEARCH_CALLS_MAX {
+            return;
+        }
+
+        let mut plan = Plan { recorded: None, trigger: Vec::new(), ..self.plan.clone() };
+        let mut spared = Vec::new();
+        for position in others {
+            if let Action::PowerLoss { disk, .. } = &mut plan.steps[position].action {
+                *disk = Some(DiskModel::Kill);
+                spared.push(position);
+            }
+        }
+        if self.run(&plan, true).is_some_and(|it| self.fails_alike(&it) && failed_machine(&it) == Some(machine)) {
+            self.harmless_losses.extend(spared);
+        }
     }
 
     /// Tests the faults that the failing run points to.
@@ -155,6 +184,7 @@ impl<'a> Experiments<'a, '_> {
 
     /// Tests one fault, with the cheapest cut first.
     fn test(&mut self, index: usize) -> Option<Diagnosis> {
+        self.rule_out_other_machines(index);
         let revealing = self.damage(index).and_then(|damage| self.faults.index_of(damage.revealing_step?));
         let revealing = self.failed_command(index).or(revealing);
         let last = self.faults.suspects[0];
@@ -404,6 +434,11 @@ impl<'a> Experiments<'a, '_> {
         let numbers: Vec<String> = self.faults.steps(index).map(|timing| (timing.position + 1).to_string()).collect();
         format!("{} {}", if numbers.len() == 1 { "step" } else { "steps" }, numbers.join(", "))
     }
+}
+
+/// Returns the name of the machine on which a run's failure was detected.
+fn failed_machine(result: &RunResult) -> Option<&str> {
+    result.failure_details()?.machine.as_deref()
 }
 
 /// Returns the faults that affected files in a failing run, the likeliest cause first.
