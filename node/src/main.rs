@@ -16,7 +16,7 @@ use clap::{Parser, Subcommand};
 use command::{admin, client, pd, store, up};
 
 /// The release that `--version` reports. It differs from the version of this crate, which never changes.
-const RELEASE: &str = "0.7.0";
+const RELEASE: &str = "0.8.0";
 
 /// Returns the text of `--version`, which also says whether this build contains failpoints.
 fn version() -> &'static str {

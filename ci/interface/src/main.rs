@@ -50,7 +50,7 @@ use signatures::Interface;
 /// The released commits, the newest first. Each listing has only the lines that the newer ones lack.
 ///
 /// After a release, add its commit here, and run the commands `release` and `add`.
-const RELEASES: [&str; 6] = ["bd0db542", "57989555", "377f2845", "d6043f4", "605ba12", "18c80a2"];
+const RELEASES: [&str; 7] = ["31da16b9", "bd0db542", "57989555", "377f2845", "d6043f4", "605ba12", "18c80a2"];
 
 const ADDED: &str = "ci/interface/listings/added.txt";
 const ACCEPTED: &str = "ci/interface/accepted.txt";

@@ -94,7 +94,7 @@ use crate::{
 
 /// The release number that `--version` prints and saved plans record. It differs from this crate's version, which never
 /// changes.
-const RELEASE: &str = "0.7.0";
+const RELEASE: &str = "0.8.0";
 
 /// The ids of the arguments whose value can be a plan, a system file, a corpus or a system name. [`main_if_named`]
 /// inspects them to decide whether a command line is meant for its system.
