@@ -12,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use postcard::ser_flavors::Size;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timestamps, mknodat, utimensat};
 use serde::{Deserialize, Serialize};
 
@@ -38,14 +39,16 @@ struct SavedNode {
 }
 
 impl Image {
-    /// A form for other processes of the same build. It is much faster than JSON.
+    /// Encodes the image much faster than JSON does. Only the same build can read the result, so a cache must have the
+    /// build in its key.
     pub fn to_bytes(&self) -> Vec<u8> {
-        bincode::serialize(self).expect("an image is plain data")
+        let length = postcard::serialize_with_flavor(self, Size::default()).expect("an image is plain data");
+        postcard::to_io(self, Vec::with_capacity(length)).expect("an image is plain data")
     }
 
-    /// Reads that form.
+    /// Decodes the result of [`Self::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        bincode::deserialize(bytes).ok()
+        postcard::from_bytes(bytes).ok()
     }
 }
 

@@ -76,8 +76,8 @@ mod tests {
         for length in [1, 13, BLOCK_BYTES] {
             let block = Block((0..length).map(|at| (at * at / 7) as u8).collect());
             assert_eq!(read(&json(&block)).as_ref(), Some(&block));
-            let binary = bincode::serialize(&block).expect("a block is plain data");
-            assert_eq!(bincode::deserialize(&binary).ok(), Some(block));
+            let binary = postcard::to_stdvec(&block).expect("a block is plain data");
+            assert_eq!(postcard::from_bytes(&binary).ok(), Some(block));
         }
         assert!(json(&Block(vec![7; BLOCK_BYTES].into())).len() < 100);
     }
