@@ -49,7 +49,8 @@ pub enum Affected {
 impl Affected {
     /// Compares the working tree, including untracked files, with the commit at which it branched off from `base`.
     pub fn since(root: &Path, base: &str) -> anyhow::Result<Self> {
-        let mut paths = git(root, &["diff", "-z", "--name-only", "--no-renames", "--merge-base", base, "--"])?;
+        let mut paths = git(root, &["diff", "-z", "--name-only", "--no-renames", "--merge-base", base, "--"])
+            .context("cannot list the changed files; name a commit or a branch, as in `--changed main`")?;
         paths += &git(root, &["ls-files", "-z", "--others", "--exclude-standard"])?;
         let paths: Vec<&str> = paths.split_terminator('\0').collect();
         Ok(Self::by_paths(&paths, &Metadata::read(root)?))
@@ -110,13 +111,10 @@ fn with_dependents(mut crates: BTreeSet<String>, metadata: &Metadata) -> BTreeSe
     }
 }
 
-fn git(root: &Path, arguments: &[&str]) -> anyhow::Result<String> {
+pub fn git(root: &Path, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new("git").args(arguments).current_dir(root).output().context("start git")?;
-    ensure!(
-        output.status.success(),
-        "git cannot list the changed files: {}; name a commit or a branch, as in `--changed main`",
-        String::from_utf8_lossy(&output.stderr).trim_end()
-    );
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "`git {}` failed: {}", arguments.join(" "), errors.trim_end());
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 

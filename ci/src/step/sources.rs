@@ -1,10 +1,12 @@
 //! The steps that only read the sources.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, ensure};
 
+use crate::changed::git;
 use crate::count::Count;
 use crate::finding::Finding;
 use crate::workspace::Workspace;
@@ -76,14 +78,37 @@ pub fn python(root: &Path) -> anyhow::Result<Count> {
     Ok(count)
 }
 
-/// Checks the workflows, and the scripts that their jobs call.
+/// Checks the workflows, and all shell scripts.
 pub fn workflows(root: &Path) -> anyhow::Result<Count> {
     const SHELLCHECK: &str = "target/tools/bin/shellcheck";
     let mut count = tool(root, "target/tools/bin/actionlint", &["-shellcheck", SHELLCHECK])?;
-    let search = ["--recursive", "--files-with-matches", "--extended-regexp", "^#!/bin/(ba)?sh", "ci", ".ci"];
-    let scripts = Command::new("grep").args(search).current_dir(root).output().context("start grep")?.stdout;
-    count += tool(root, SHELLCHECK, &String::from_utf8_lossy(&scripts).lines().collect::<Vec<_>>())?;
+    let scripts = shell_scripts(root)?;
+    count += tool(root, SHELLCHECK, &scripts.iter().map(String::as_str).collect::<Vec<_>>())?;
     Ok(count)
+}
+
+/// Lists the shell scripts that git tracks or would add.
+fn shell_scripts(root: &Path) -> anyhow::Result<Vec<String>> {
+    let paths = git(root, &["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
+    let mut scripts = Vec::new();
+    for path in paths.split_terminator('\0') {
+        let file = root.join(path);
+        // The list also has links, and files that were deleted since the last commit.
+        if file.is_symlink() || !file.is_file() {
+            continue;
+        }
+        let bytes = fs::read(file).with_context(|| format!("read {path}"))?;
+        if is_shell_script(path, &bytes) {
+            scripts.push(path.to_owned());
+        }
+    }
+    Ok(scripts)
+}
+
+fn is_shell_script(path: &str, bytes: &[u8]) -> bool {
+    let first_line = String::from_utf8_lossy(bytes.split(|byte| *byte == b'\n').next().unwrap_or_default());
+    let names_shell = first_line.split(['/', ' ']).any(|word| ["sh", "bash", "dash"].contains(&word));
+    path.ends_with(".sh") || path.ends_with(".bash") || (first_line.starts_with("#!") && names_shell)
 }
 
 /// Builds the manual in `target/book`, and checks the links of all Markdown files.
@@ -95,4 +120,23 @@ fn tool(root: &Path, program: &str, arguments: &[&str]) -> anyhow::Result<Count>
     println!("$ {program} {}", arguments.join(" "));
     let status = Command::new(root.join(program)).args(arguments).current_dir(root).status();
     Ok(Count::one(status.with_context(|| format!("start {program}; ci/install-tools installs it"))?.success()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_script_has_its_extension_or_its_first_line() {
+        for (path, text, is_script) in [
+            ("systems/nginx.sh", "end=1", true),
+            ("findings/server.bash", "", true),
+            ("ci/package", "#!/bin/bash\n", true),
+            ("ci/replay", "#!/usr/bin/env sh\n", true),
+            ("ci/book", "#!/usr/bin/env python3\n# sh", false),
+            ("README.md", "Run sh first", false),
+        ] {
+            assert_eq!(is_shell_script(path, text.as_bytes()), is_script, "{path}");
+        }
+    }
 }

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Every answer must be the whole page, or none.
 end=$(($(date +%s) + ${SECONDS_TO_RUN%.*}))
 while [ "$(date +%s)" -lt "$end" ]; do

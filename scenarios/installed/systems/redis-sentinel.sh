@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Asks a sentinel for the primary, and writes there. In the end, a write must succeed.
 end=$(($(date +%s) + ${SECONDS_TO_RUN%.*}))
 written=0

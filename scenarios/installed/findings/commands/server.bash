@@ -50,8 +50,9 @@ replica_has_all() {
 }
 
 start_replica() {
-    start replica --replicaof 127.0.0.1 "${ports[primary]}" && soon replica_has_all ||
+    if ! start replica --replicaof 127.0.0.1 "${ports[primary]}" || ! soon replica_has_all; then
         cannot_tell "the replica does not follow"
+    fi
 }
 
 rewrite_has_ended() {

@@ -15,7 +15,9 @@ after() {
 
 # The copy has other inodes, and another order of names. It keeps the times, as packages do, because Python
 # compares that of `sitecustomize.py`. An ordinary user cannot read all files.
+# shellcheck disable=SC2016 # The inner shell expands the variables.
 copy='cp -RP --preserve=mode,timestamps /etc "$0/etc" 2>/dev/null || true; cd "$0/etc"'
+# shellcheck disable=SC2016
 use='cd "$OLDPWD"; mount --bind "$0/etc" /etc'
 
 case $kind in
