@@ -16,13 +16,8 @@ pub const UNOPTIMISED: &str = "--config=profile.dev.package.'*'.opt-level=0";
 pub fn command(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(root).stdin(Stdio::null());
-    remove_flags(&mut command);
-    command
-}
-
-/// Removes the variables that would replace the flags in `.cargo/config.toml`.
-pub fn remove_flags(command: &mut Command) {
     command.env_remove("RUSTFLAGS").env_remove("RUSTDOCFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
+    command
 }
 
 /// Runs that command, and returns whether it succeeded.

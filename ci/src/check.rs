@@ -4,7 +4,6 @@
 //! then share one queue. If a step fails, the others still run, so one check reports all problems.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::ensure;
 
@@ -13,9 +12,9 @@ use crate::count::{self, Count};
 use crate::cpu::Stopwatch;
 use crate::metadata::{Metadata, Target};
 use crate::queue::{self, Finished, Job};
-use crate::step::{self, Name, Step, Work, tests};
+use crate::step::{self, Name, Step, Tier, Work, tests};
 use crate::summary::{self, Report};
-use crate::{night, program, quick, suite};
+use crate::{night, program, quick, suite, timeout};
 
 /// Identifies a job in the queue.
 enum Label {
@@ -47,7 +46,7 @@ pub fn run(root: &Path, selected: &[Name], affected: &Affected) -> anyhow::Resul
     if steps.iter().any(|step| step.name == Name::BuildTests) {
         println!("== {}", step::named(Name::BuildTests));
         let stopwatch = Stopwatch::start();
-        let test_jobs = test_jobs(root, &steps, affected);
+        let test_jobs = timeout::within(timeout::BUILD, || test_jobs(root, &steps, affected));
         report.add_step(Name::BuildTests, Count::one(test_jobs.is_ok()), stopwatch.stop());
         match test_jobs {
             Ok(test_jobs) => jobs.extend(test_jobs),
@@ -63,7 +62,7 @@ pub fn run(root: &Path, selected: &[Name], affected: &Affected) -> anyhow::Resul
 fn run_in_foreground(root: &Path, step: &Step, work: step::Function, report: &mut Report) {
     println!("== {step}");
     let stopwatch = Stopwatch::start();
-    let count = count_or_error(work(root));
+    let count = count_or_error(timeout::within(timeout::BUILD, || work(root)));
     report.add_step(step.name, count, stopwatch.stop());
 }
 
@@ -83,8 +82,7 @@ fn count_or_error(result: anyhow::Result<Count>) -> Count {
 }
 
 fn step_job(name: Name, lock: Option<&'static str>) -> Job<Label> {
-    // Cargo may replace this program's file meanwhile, but the link in /proc stays valid.
-    let mut command = Command::new("/proc/self/exe");
+    let mut command = timeout::command(timeout::BUILD, crate::OWN_PROGRAM);
     command.args(["step", &name.to_string()]);
     Job { label: Label::Step(name), command, lock }
 }
@@ -108,7 +106,9 @@ fn test_jobs(root: &Path, steps: &[&Step], affected: &Affected) -> anyhow::Resul
         let Some(step) = tests::step_of(&test, &night).filter(|step| test_steps.contains(step)) else { continue };
         empty_steps.retain(|other| *other != step);
         let lock = if let Work::Tests { lock } = step::named(step).work { lock } else { None };
-        jobs.push(Job { label: Label::Test { step, name: test.to_string() }, command: test.command(root), lock });
+        let limit = if step::named(step).tier == Tier::Night { timeout::BUILD } else { timeout::TEST };
+        let command = test.command(root, limit);
+        jobs.push(Job { label: Label::Test { step, name: test.to_string() }, command, lock });
     }
     if let (Affected::Everything, Some(step)) = (affected, empty_steps.first()) {
         anyhow::bail!("the step `{step}` has no tests; correct ci/src/step/tests.rs");

@@ -8,6 +8,7 @@
 //! | `check` | runs the selected steps |
 //! | `changed` | selects the steps and tests that a diff can affect |
 //! | `queue` | runs jobs in parallel |
+//! | `timeout` | kills a job that hangs |
 //! | `suite` | builds the test binaries, and lists their tests |
 //! | `summary` | the report of results and costs |
 //! | `cpu` | measures the CPU time of a job |
@@ -52,17 +53,23 @@ mod style;
 mod suite;
 mod summary;
 mod test;
+mod timeout;
 mod tokens;
 mod version;
 mod workspace;
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
 use crate::changed::Affected;
 use crate::step::{Step, Tier};
+
+/// Cargo may replace this program's file during a check, but the link in /proc stays valid.
+const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// Checks this repository
 #[derive(Parser)]
@@ -107,6 +114,9 @@ enum Command {
     /// Runs one step as a job of the queue
     #[command(hide = true)]
     Step { name: step::Name },
+    /// Runs a job of the queue with a timeout
+    #[command(hide = true)]
+    Supervise { limit_seconds: u64, program: OsString, arguments: Vec<OsString> },
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -132,6 +142,9 @@ fn main() -> anyhow::Result<ExitCode> {
             check::run(root, &selected, &affected)?
         }
         Command::Step { name } => check::run_queued_step(root, name)?,
+        Command::Supervise { limit_seconds, program, arguments } => {
+            timeout::supervise(Duration::from_secs(limit_seconds), &program, &arguments)?
+        }
         Command::Test { name, filter } => {
             let count = test::of_crate(root, &name, filter.as_deref())?;
             println!("{count}");

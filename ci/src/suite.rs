@@ -5,12 +5,33 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use serde::Deserialize;
 
 use crate::metadata::{Metadata, Target};
-use crate::{cargo, program, test};
+use crate::{program, test, timeout};
+
+/// The only variables that tests inherit, so that a shell or a CI server cannot change a result. A final `*` matches
+/// any text.
+const INHERITED: &[&[&str]] = &[
+    // The host's programs and toolchains.
+    &["PATH", "HOME", "CARGO", "CARGO_HOME", "RUSTUP_*", "PYENV_ROOT", "PYENV_VERSION", "DOCKER_*"],
+    // Some tests call cargo. It must reach its registry, and must reuse the build of this check.
+    &["CARGO_REGISTR*", "CARGO_HTTP_*", "CARGO_NET_*", "CARGO_PROFILE_*", "CARGO_INCREMENTAL", "SSL_CERT_*"],
+    &["http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "CURL_CA_BUNDLE"],
+    // The inputs and the budgets of tests.
+    &["REENACT_HISTORIES", "REENACT_TRANSACTIONS", "REENACT_COMPOSE*", "PROPTEST_CASES"],
+    &["REENACT_FIRST_*", "REENACT_FILES", "REENACT_KEEP_FILES", "REENACT_SEQUENCES", "REENACT_PROJECTS"],
+];
+
+fn is_inherited(name: &str) -> bool {
+    INHERITED.iter().copied().flatten().any(|pattern| match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == *pattern,
+    })
+}
 
 /// A compiled test binary.
 #[derive(Debug, Default)]
@@ -32,16 +53,14 @@ pub struct Test {
 }
 
 impl Test {
-    /// Returns a command that runs only this test, in the directory and environment that `cargo test` would use.
-    pub fn command(&self, root: &Path) -> Command {
-        let mut command = Command::new(&self.binary.path);
+    /// Returns a command that runs only this test, in the directory that `cargo test` would use.
+    pub fn command(&self, root: &Path, limit: Duration) -> Command {
+        let mut command = timeout::command(limit, &self.binary.path);
+        command.env_clear().env("REENACT_COMPOSE", root.join("target/tools/bin/docker-compose"));
+        command.envs(std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited)));
         command.args(["--exact", &self.name]).args(self.is_ignored.then_some("--ignored"));
         command.current_dir(&self.binary.package_directory).env("CARGO_MANIFEST_DIR", &self.binary.package_directory);
         command.env(test::TESTED, root.join(program::PATH));
-        cargo::remove_flags(&mut command);
-        if std::env::var_os("REENACT_COMPOSE").is_none() {
-            command.env("REENACT_COMPOSE", root.join("target/tools/bin/docker-compose"));
-        }
         command
     }
 
@@ -128,4 +147,28 @@ fn names(binary: &Path, arguments: &[&str]) -> anyhow::Result<Vec<String>> {
     ensure!(output.status.success(), "{} cannot list its tests: {output:?}", binary.display());
     let text = String::from_utf8_lossy(&output.stdout);
     Ok(text.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_listed_variables_are_inherited() {
+        for name in ["PATH", "CARGO_HOME", "CARGO_REGISTRIES_MIRROR_INDEX", "REENACT_HISTORIES"] {
+            assert!(is_inherited(name), "{name}");
+        }
+        for name in ["PATHS", "TMPDIR", "GITHUB_ACTIONS", "RUSTFLAGS", "REENACT_CACHE", "REENACT_WRITE_GUIDES"] {
+            assert!(!is_inherited(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_test_runs_with_its_timeout_and_a_cleared_environment() {
+        let command = Test::example("verdicts", "a_replay", false).command(Path::new("/clone"), Duration::from_secs(7));
+        assert_eq!(command.get_args().take(2).collect::<Vec<_>>(), ["supervise", "7"]);
+        // `Command` has no stable getter for `env_clear`.
+        assert!(format!("{command:?}").contains("env -i "), "{command:?}");
+        assert!(command.get_envs().any(|(name, value)| name == "PATH" && value == std::env::var_os(name).as_deref()));
+    }
 }
