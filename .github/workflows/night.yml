@@ -1,4 +1,5 @@
-# Runs the campaigns, the searches, the old releases, the large systems and the examples for schedulers each night.
+# Runs the campaigns, the searches, the old releases, the large systems and the examples for schedulers each night, and
+# checks the dependencies for security advisories.
 #
 # Each job calls one script of ci/jobs, whose first lines say what it checks. If a campaign finds a failure, its job is
 # red until the failure is fixed or known, and its corpus is an artifact of the job. docs/red-job.md explains what to do
@@ -72,6 +73,15 @@ jobs:
       - uses: ./.github/actions/prepare
         with: { cache: ubuntu }
       - run: ci/jobs/facts 4000
+
+  advisories:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/prepare
+        with: { cache: advisories, micromamba: true }
+      - run: ci/jobs/advisories 10
 
   raft-rs:
     runs-on: ubuntu-latest

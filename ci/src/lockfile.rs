@@ -1,15 +1,6 @@
 //! The rules for `Cargo.lock`: banned crates, sources of crates, and dependency trees.
 //!
-//! `cargo deny` checks more, but it would be one more program to install on a fresh machine, where
-//! the tests have to work with Rust and a C compiler alone.
-//!
-//! These security advisories are known, and do not matter here:
-//!
-//! * RUSTSEC-2024-0437: protobuf 2.28 recurses without a limit on hostile input. raft-rs needs it,
-//!   and only the processes of the cluster send messages to raft-rs.
-//! * RUSTSEC-2025-0057: fxhash is unmaintained. raft-rs needs it.
-//! * RUSTSEC-2025-0141: bincode is unmaintained. madsim needs it, and the simulator does not call
-//!   it.
+//! These rules need only Rust and a C compiler. `ci/jobs/advisories` checks security advisories with `cargo deny`.
 
 use std::collections::{BTreeSet, VecDeque};
 
