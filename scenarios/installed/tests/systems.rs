@@ -16,7 +16,6 @@ use std::{
 
 use machine::kernel::version::NEWEST;
 use tempfile::TempDir;
-use tested::program;
 
 /// The directory of this crate.
 fn crate_directory() -> &'static Path {
@@ -98,7 +97,7 @@ impl System {
 
     /// The command `run`. The arguments are scenarios and flags, with spaces between them.
     fn run(&self, arguments: &str) -> Command {
-        let mut command = Command::new(program());
+        let mut command = tested::command();
         command.args(["run", "-v", &self.file]).args(arguments.split(' ')).current_dir(self.directory.path());
         command.env("REENACT_CACHE", self.path("target/cache")).env("REENACT_SKIP_EXPLANATIONS", "1");
         command
@@ -133,7 +132,7 @@ impl System {
         let head = "reenact = 1\nscenario = 'hand-written'\nseed = '1'\nknobs = { time = '3s', settled = true }";
         let plan = format!("{head}\nkernel = {NEWEST}\nsystem = '''{system}'''\nsteps = [{}]\n", steps.join(", "));
         fs::write(self.path("plan.toml"), plan).expect("the directory is writable");
-        let mut replay = Command::new(program());
+        let mut replay = tested::command();
         replay.env("REENACT_CACHE", self.path("target/cache"));
         expect(replay.args(["replay", "--bisect", "plan.toml"]).current_dir(self.directory.path()), status, &[text]);
     }
@@ -371,7 +370,7 @@ fn finds(file: &str) {
 }
 
 fn replay(file: &str, options: &[&str]) -> Output {
-    let mut replay = Command::new(program());
+    let mut replay = tested::command();
     // With `--bisect`, no further runs explain the failure.
     replay.args(["replay", "--bisect"]).args(options).arg(crate_directory().join("findings").join(file));
     replay.arg("--no-cache").current_dir(repository()).output().expect("the program starts")

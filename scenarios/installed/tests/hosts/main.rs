@@ -10,6 +10,7 @@ mod open;
 mod overlays;
 mod place;
 mod refusals;
+#[allow(dead_code, reason = "these tests start a copy of the program")]
 #[path = "../programs/tested.rs"]
 mod tested;
 mod views;

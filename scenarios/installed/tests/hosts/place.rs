@@ -60,7 +60,7 @@ impl Place {
 
     /// The program on a disguised computer.
     pub fn command(&self, disguise: &str) -> Command {
-        let mut command = Command::new("sh");
+        let mut command = crate::tested::clean_command("sh");
         command.arg(own_file("disguise.sh")).arg(disguise).arg(self.program()).current_dir(self.work());
         // Each disguise has to compute all that the tests compare.
         command.env("REENACT_CACHE_SIZE", "0");

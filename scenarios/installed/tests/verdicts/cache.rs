@@ -163,7 +163,7 @@ fn a_new_library_or_module_that_is_found_first_gives_a_new_disk() {
 fn a_change_of_the_hosts_etc_gives_a_new_disk() {
     let (folder, etc) = (with_once("cat /etc/named-file; cd /etc; cat service/settings sh.conf"), of_host());
     let made = || {
-        let (plain, mut command) = (folder.command(&REPLAY), Command::new("unshare"));
+        let (plain, mut command) = (folder.command(&REPLAY), crate::tested::clean_command("unshare"));
         command.args(["--map-root-user", "--mount", "sh", "-c", r#"mount --bind "$0" /etc && exec "$@""#]);
         command.arg(etc.path()).arg(plain.get_program()).args(REPLAY).current_dir(folder.root());
         folder.made_by(command.env("REENACT_CACHE", folder.path("target/cache")))
@@ -198,7 +198,7 @@ fn a_change_of_the_system_file_or_of_reenact_gives_a_new_disk() {
     let (build, mut copy) = (host.path().join("reenact"), Command::new("sh"));
     copy.args(["-c", r#"cp "$0" "$1" && echo >> "$1""#]).arg(crate::tested::program()).arg(&build);
     assert!(copy.status().expect("the shell starts").success());
-    let mut other = Command::new(build);
+    let mut other = crate::tested::clean_command(build);
     other.args(REPLAY).current_dir(folder.root()).env("REENACT_CACHE", folder.path("target/cache"));
     assert_eq!(folder.made_by(&mut other), ("7 2 two".to_owned(), false));
 }

@@ -1,6 +1,6 @@
 //! Tests the command line with system files: how it finds them, how it reports known failures, and what it lists.
 
-use std::{fs, os::unix::fs::symlink, process::Command};
+use std::{fs, os::unix::fs::symlink};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -37,7 +37,7 @@ impl Folder {
 
     /// All output of a command on GitHub, after a check of its status.
     pub fn run(&self, arguments: &str, status: i32) -> String {
-        let mut command = Command::new(crate::tested::program());
+        let mut command = crate::tested::command();
         command.args(arguments.split(' ')).current_dir(self.0.path()).env("REENACT_CACHE_SIZE", "0");
         command.env("GITHUB_ACTIONS", "true").env("GITHUB_STEP_SUMMARY", "summary.md").env("CLICOLOR_FORCE", "1");
         let output = command.output().expect("the program starts");
@@ -83,7 +83,7 @@ fn the_program_without_the_store_runs_system_files_and_needs_one() {
     for (arguments, status, message) in
         [("run", 2, wording::NO_SYSTEM_FILE), ("run system.toml --seed 1 --json", 0, "\"runs\":1,")]
     {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
+        let mut command = crate::tested::clean_command(env!("CARGO_BIN_EXE_installed"));
         let output = command.args(arguments.split(' ')).current_dir(folder.0.path()).output().expect("it starts");
         assert_eq!(output.status.code(), Some(status), "{output:?}");
         assert_contains(&String::from_utf8_lossy(&[output.stdout, output.stderr].concat()), &[message]);

@@ -5,7 +5,7 @@ use std::{
     net::{TcpListener, UdpSocket},
     os::unix::net::UnixListener,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
 use machine::kernel::version::NEWEST;
@@ -130,7 +130,7 @@ fn the_caller_changes_nothing() {
     fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
     let run_after = |preparation: &str| {
         let script = format!("{preparation}\nexec \"$0\" replay plan.toml --log info 2>&1");
-        let mut shell = Command::new("bash");
+        let mut shell = crate::tested::clean_command("bash");
         shell.args(["-c", &script]).arg(crate::tested::program()).current_dir(folder.root());
         let output = shell.output().expect("the shell starts");
         assert!(output.status.success(), "{preparation}: {}", String::from_utf8_lossy(&output.stderr));
@@ -202,7 +202,7 @@ fn a_killed_command_leaves_no_process() {
         "[node.db]\ncommand = '/here/keeper serve log-of-a-killed-run'\n\
          [client]\ncommand = 'while :; do /here/keeper get db key >/dev/null 2>&1; done'\n[run]\ntime = '9h'\n",
     );
-    let mut command = Command::new(crate::tested::program());
+    let mut command = crate::tested::command();
     let run = command.args(["run", "system.toml", "--seed", "1"]).current_dir(folder.root()).stdout(Stdio::null());
     let mut run = run.spawn().expect("the program starts");
     let is_there = || {

@@ -99,10 +99,10 @@ impl Folder {
         Self::finish(&mut self.command(arguments))
     }
 
-    /// The program with a cache of its own, so that no other test can hide a failure.
+    /// The program with a clean environment and a cache of its own, so that no other test can hide a failure.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(crate::tested::program());
-        command.env("REENACT_CACHE", self.path("target/cache")).env_remove("REENACT_CACHE_SIZE");
+        let mut command = crate::tested::command();
+        command.env("REENACT_CACHE", self.path("target/cache"));
         command.env("REENACT_DATE", "2026-12-01T23:00:00Z");
         if !self.explains {
             command.env("REENACT_SKIP_EXPLANATIONS", "1");

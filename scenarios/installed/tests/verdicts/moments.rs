@@ -66,7 +66,7 @@ fn open_takes_the_machine_that_has_failed() {
 #[test]
 fn a_long_command_says_through_a_pipe_where_it_is_and_that_it_was_interrupted() {
     let folder = Folder::new("[node.db]\ncommand = 'exec sleep 1d'\n[run]\ntime = '1s'\nfaults = []");
-    let mut command = Command::new(crate::tested::program());
+    let mut command = crate::tested::command();
     command.args(["run", "system.toml", "--seeds", "1..1000000", "--jobs", "1"]).current_dir(folder.root());
     let mut child =
         command.env("REENACT_PROGRESS", "100ms").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -84,7 +84,7 @@ fn a_halted_run_lists_the_processes_of_images_and_of_other_machines() {
     let nodes = "[node.boxed]\nimage = 'target/db.tar'\n[node.plain]\ncommand = 'exec sleep 1d'\n[run]\nfaults = []";
     folder.write("system.toml", nodes);
     folder.write_plan(folder.run(&["plan", "system.toml", "--seed", "1"]).1.split("'''").nth(1).unwrap(), "");
-    let mut command = Command::new(crate::tested::program());
+    let mut command = crate::tested::command();
     command.args(["replay", "plan.toml", "--stop-at", "500ms"]).env("REENACT_CACHE", folder.path("target/cache"));
     let mut child = command.current_dir(folder.root()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     // The run writes all lines at once, and `plain` has started last.
@@ -103,7 +103,7 @@ fn the_suggested_gdb_shows_the_stack_of_the_program() {
         .write("server.c", "#include <unistd.h>\nvoid await_work(void) { sleep(999); }\nint main() { await_work(); }");
     crate::functions::compile(&folder, "cc", &["-g", "-o", "server", "server.c"]);
     folder.write_plan("[node.db]\ncommand = 'exec /here/server'", "");
-    let mut command = Command::new(crate::tested::program());
+    let mut command = crate::tested::command();
     command.args(["replay", "plan.toml", "--stop-at", "500ms"]).current_dir(folder.root());
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);

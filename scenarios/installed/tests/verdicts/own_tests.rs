@@ -233,9 +233,6 @@ fn compiled_once(folder: &Folder, tool: &str, options: &[&str], (file, racy, sou
     crate::functions::compile(folder, "chmod", &["+x", &format!("bin/{tool}")]);
     let test = || {
         let mut command = folder.command(&["test", "--json", "--seeds", "1..12", "--", &format!("bin/{tool}"), "test"]);
-        for name in ["RUSTC_WRAPPER", "CARGO_TARGET_DIR", "RUSTFLAGS"] {
-            command.env_remove(name);
-        }
         Folder::finish_json(command.args(options).env("CGO_ENABLED", "0"))
     };
     expect(test(), 1, &[FLAKY_VERDICT, Subject(case)]);

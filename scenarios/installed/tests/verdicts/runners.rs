@@ -24,9 +24,6 @@ fn command(folder: &Folder, arguments: &[&str]) -> Command {
     let mut command = folder.command(arguments);
     command.env("SHOP_TOKEN", SECRET).env("RUST_BACKTRACE", "0");
     command.env("PATH", format!("{TOOLS}:/usr/bin:{}", std::env::var("PATH").unwrap())).env("CGO_ENABLED", "0");
-    for name in ["RUSTC_WRAPPER", "CARGO_TARGET_DIR", "RUSTFLAGS"] {
-        command.env_remove(name);
-    }
     command
 }
 

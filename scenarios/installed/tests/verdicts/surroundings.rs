@@ -27,6 +27,15 @@ fn with_home(folder: &Folder, home: &Folder, arguments: &[&str]) -> Command {
 }
 
 #[test]
+fn the_fixture_keeps_the_variables_of_this_process_out_of_a_run() {
+    let inherited = std::env::var("CARGO_MANIFEST_DIR").expect("every test runner sets it");
+    let folder = project("");
+    let command = || folder.command(&["test", "--json", "--seed", "1", "--", "[ -z \"$CARGO_MANIFEST_DIR\" ]"]);
+    expect(Folder::finish_json(&mut command()), 0, &[PASSES]);
+    expect(Folder::finish_json(command().env("CARGO_MANIFEST_DIR", inherited)), 1, &[]);
+}
+
+#[test]
 fn a_test_has_the_user_the_variables_and_the_files_of_its_shell_and_changes_none() {
     let (folder, home) = (project(""), Folder::new(""));
     home.write(".tool/library", "old\n");

@@ -297,7 +297,7 @@ fn coverage_refuses_what_it_cannot_measure() {
 #[test]
 fn a_green_run_says_what_it_has_covered() {
     let folder = Folder::new(&format!("{SERVER}{CLIENT}faults = ['kill']\n"));
-    let mut command = std::process::Command::new(crate::tested::program());
+    let mut command = crate::tested::command();
     command.args(["run", "system.toml", "--seeds", "1..2", "--no-cache"]).current_dir(folder.root());
     let (status, text) = Folder::finish(&mut command);
     let wanted = [
