@@ -22,8 +22,8 @@ inputs:
     default: run
   options:
     description: >-
-      Options of the command, such as `--seeds 1..100` or `--results 'out/*.xml'`. Quotes and backslashes keep words
-      together. Nothing is expanded.
+      Options of the command, such as `--seeds 1..100` or `--results 'out/*.xml'`. Quotes keep words together, and a
+      backslash escapes a space, a quote or a backslash. Nothing is expanded.
     default: ""
   archive:
     description: >-

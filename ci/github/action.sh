@@ -32,10 +32,16 @@ if [ -n "$test" ] && [[ ! ${COMMAND:-run} =~ ^(run|test)$ ]]; then
 fi
 
 folder=$(mktemp --directory --tmpdir="$RUNNER_TEMP")
-# xargs understands quotes and backslashes, but expands nothing and runs nothing from its input.
-xargs --no-run-if-empty printf '%s\0' <<<"${OPTIONS//$'\\\n'/}" >"$folder/options" ||
-    refuse "cannot split the input \`options\` into words; check its quotes"
-mapfile -d '' options <"$folder/options"
+joined=${OPTIONS//$'\\\n'/}
+# xargs understands quotes and backslashes, but expands nothing and runs nothing from its input. It would drop the
+# backslash of a pattern such as `a\b`, so sed doubles each one that escapes no blank, quote or backslash.
+escaped=$(sed -E $'s/(\'[^\']*\'|"[^"]*"|\\\\[[:blank:]\'"\\\\])|(\\\\)/\\1\\2\\2/g' <<<"$joined")
+if xargs --no-run-if-empty printf '%s\0' <<<"$escaped" >"$folder/options" 2>/dev/null; then
+    mapfile -d '' options <"$folder/options"
+else
+    echo "::warning::the input \`options\` has an unmatched quote, so it is split only at spaces"
+    read -ra options <<<"${joined//$'\n'/ }"
+fi
 rm "$folder/options"
 # The step that uploads the failures accepts no `.` or `..` in a path.
 echo "failures=$PWD/target/reenact" >>"${GITHUB_OUTPUT:-/dev/null}"

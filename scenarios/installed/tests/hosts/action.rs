@@ -47,7 +47,8 @@ fn the_action_runs_a_test_like_a_step_and_splits_options_without_expanding_them(
     );
     let output = fs::read_to_string(place.root().join("output")).unwrap();
     assert_contains(&output, &[&format!("failures={}/target/reenact\n", place.work().display())]);
-    action("run", "--results 'out", "pytest", 2);
+    assert_eq!(action("run", r"a\b c\ d \' \\ 'e\f'", "pytest", 0), r"<test><a\b><c d><'><\><e\f><--><pytest>");
+    assert_contains(&action("run", r"--env A=it's b\c", "pytest", 0), &[r"<test><--env><A=it's><b\c><--><pytest>"]);
     assert_contains(&action("fuzz", "", "pytest", 0), &["::warning::", "<test><--><pytest>"]);
 }
 
