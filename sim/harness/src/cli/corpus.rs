@@ -20,6 +20,7 @@ pub mod directory;
 pub mod failure;
 pub mod header;
 mod merge;
+mod missing_shards;
 pub mod placement;
 mod prune;
 pub mod reader;
@@ -169,6 +170,7 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
     let corpus = Corpus::open(systems, dir)?;
     let mut reader = Reader::read_only();
     let overview = Overview::read(&corpus, &mut reader)?;
+    let missing = missing_shards::find(&corpus)?;
     if is_json {
         let summary = overview.summary.as_ref().map(
             |summary| json!({ "campaign": summary.campaign, "seeds": summary.seeds, "end": summary.end.to_string() }),
@@ -176,6 +178,7 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
         let object = json!({
             "campaign": summary,
             "failures": overview.failures.iter().map(ClassifiedFailure::as_json).collect::<Vec<_>>(),
+            "missing_shards": missing.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "notes": reader.notes,
         });
         output::print(&format!("{object}\n"));
@@ -188,6 +191,7 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
         let build = &summary.campaign.identity.build;
         let plans = summary.campaign.identity.describe_plans();
         output::print(&format!("campaign {number}, build {build}, {plans}: {}\n", counted(summary.seeds, "seed")));
+        output::print(&missing_shards::line(&missing));
     }
     if overview.failures.is_empty() {
         output::print("no failures\n");

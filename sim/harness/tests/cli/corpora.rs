@@ -8,7 +8,9 @@ use std::{
 
 use serde_json::Value;
 
-use crate::program::{PROGRAM, assert_contains, events, files, folder, fuzz, output, read, report, seeds, text, write};
+use crate::program::{
+    PROGRAM, Script, assert_contains, events, files, folder, fuzz, output, read, report, seeds, text, write,
+};
 
 #[test]
 fn damaged_files_are_renamed_and_the_campaign_continues() {
@@ -106,6 +108,31 @@ fn a_second_merge_changes_nothing() {
     assert_eq!(list(), once);
     let itself = output(folder.path(), &["corpus", "merge", "a", "--corpus", "a"], 2);
     assert_contains(&itself, &["cannot be merged into itself"]);
+}
+
+#[test]
+fn a_merge_names_its_missing_shards_and_fails_for_them_only_on_request() {
+    let script = Script::new("");
+    for shard in 1..=3 {
+        script.output(&format!("fuzz s --seeds 1..3 --shard {shard}/3 --corpus {shard} --jobs 1"), 0);
+    }
+    let missing = || {
+        let list: Value = script.output("corpus list --corpus all --json", 0).parse().expect("one JSON object");
+        list["missing_shards"].to_string()
+    };
+    assert_contains(&script.output("corpus merge 1 3 --corpus all", 0), &["missing shards: 2/3\n"]);
+    assert_eq!(missing(), r#"["2/3"]"#);
+    script.output("corpus merge 1 3 --corpus all --all-shards", 3);
+    assert!(!script.output("corpus merge 2 --corpus all --all-shards", 0).contains("missing"));
+    assert_eq!(missing(), "[]");
+
+    // The seeds of another campaign do not count, and a violation takes precedence.
+    script.write("s", "met");
+    script.output("fuzz s --seeds 1..3 --shard 2/3 --corpus other", 0);
+    script.output("corpus merge 1 other 3 --corpus mixed --all-shards", 3);
+    script.write("s", "loses");
+    script.output("fuzz s --seeds 1..3 --shard 2/3 --corpus failed --no-shrink", 1);
+    script.output("corpus merge failed --corpus alone --all-shards", 1);
 }
 
 /// Runs a campaign with a violation, and returns the folders of its failures.
@@ -320,9 +347,10 @@ fn partial_files_of_a_killed_process_are_removed() {
     let corpus = folder.path().join("c");
     let partial = ["shards/0001-1-of-1.4194305.partial", "campaigns/0001.4194305.partial", "campaign.4194305.partial"];
     let of_other_shard = "shards/0001-11-of-12.4194305.partial";
-    partial.iter().chain([&of_other_shard]).for_each(|name| write(&corpus, name, "{\"ree"));
+    partial.iter().chain([&of_other_shard, &"notes.partial"]).for_each(|name| write(&corpus, name, "{\"ree"));
     output(folder.path(), &args, 0);
     partial.iter().for_each(|name| assert!(!corpus.join(name).exists(), "{name}"));
+    assert!(corpus.join("notes.partial").exists());
     assert!(corpus.join(of_other_shard).exists(), "another process may be writing this shard");
 }
 

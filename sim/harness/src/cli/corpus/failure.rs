@@ -529,7 +529,9 @@ pub fn is_dir_for_fingerprint(path: &Path, fingerprint: &str) -> bool {
 /// died before it could rename it.
 pub fn is_temporary(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    name.starts_with(".new-") || name.ends_with(&format!(".{PARTIAL_EXTENSION}"))
+    // `--corpus` may name a directory that also has the user's files.
+    let pid = path.file_stem().map(Path::new).and_then(Path::extension).unwrap_or_default().to_string_lossy();
+    name.starts_with(".new-") || (name.ends_with(&format!(".{PARTIAL_EXTENSION}")) && pid.parse::<u32>().is_ok())
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use super::{
         is_dir_for_fingerprint,
     },
     header::Header,
-    into_usage_error, print_notes,
+    into_usage_error, missing_shards, print_notes,
     reader::{self, FORMAT_VERSION, Reader},
     shard_state::ShardState,
     status::Overview,
@@ -45,7 +45,8 @@ use crate::{
 /// The text at the end of `corpus merge --help`, which explains the exit status.
 const EXIT_STATUS_HELP: &str = "\
 The exit status is that of `fuzz` for the merged campaign. A source of another build adds no seeds, and counts with
-its own status. The status is 2 if a failure cannot be copied.";
+its own status. The status is 2 if a failure cannot be copied. Missing shards are named, but they affect the status
+only with --all-shards.";
 
 /// Arguments of `corpus merge`.
 #[derive(clap::Args)]
@@ -56,6 +57,9 @@ pub struct Args {
     from: Vec<PathBuf>,
     #[command(flatten)]
     corpus: CorpusArg,
+    /// Exits with 3 instead of 0 if a shard of the campaign has no finished seed
+    #[arg(long)]
+    all_shards: bool,
 }
 
 /// Runs `corpus merge`, and returns the exit status of the merged campaign.
@@ -88,12 +92,12 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
     }
     let mut status = exit::PASSED;
     if incompatible.len() < sources.len() {
-        status = report_status(&target, source_violations)?;
+        status = report_status(&target, source_violations, args)?;
     }
     for source in incompatible {
         output::print(&format!("{} alone, since it has another campaign:\n", source.dir().display()));
         let other_violations = 0;
-        status = Assessment::worse_status(status, report_status(source, other_violations)?);
+        status = Assessment::worse_status(status, report_status(source, other_violations, args)?);
     }
 
     if uncopied.is_empty() {
@@ -106,7 +110,7 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
 
 /// Prints what the current campaign in a corpus tested across all its shards, and returns the exit status that `fuzz`
 /// would give it. `other_violations` counts violations from other corpora, which also cause status 1 (violation).
-fn report_status(corpus: &Corpus, other_violations: u64) -> anyhow::Result<u8> {
+fn report_status(corpus: &Corpus, other_violations: u64, args: &Args) -> anyhow::Result<u8> {
     let overview = Overview::read(corpus, &mut Reader::read_only())?;
     let system = overview.system;
     let totals = overview.summary.as_ref().map(|summary| summary.totals.clone()).unwrap_or_default();
@@ -135,6 +139,13 @@ fn report_status(corpus: &Corpus, other_violations: u64) -> anyhow::Result<u8> {
     output::print(&any_failure::summary_lines(&lines, ""));
     if !overview.failures.is_empty() {
         output::print(&format!("failures: {}\n", overview.format_counts()));
+    }
+
+    let missing = missing_shards::find(corpus)?;
+    output::print(&missing_shards::line(&missing));
+    if args.all_shards && !missing.is_empty() {
+        output::print("--all-shards needs seeds from every shard; run the missing ones, and merge again\n");
+        return Ok(Assessment::worse_status(assessment.status, exit::VOID));
     }
     Ok(assessment.status)
 }
