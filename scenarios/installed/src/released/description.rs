@@ -158,6 +158,7 @@ impl Description {
 impl Setup for Description {
     const KEYS: &'static [&'static str] = SystemFile::KEYS;
     const KERNELS: Option<KernelVersions> = SystemFile::KERNELS;
+    const STEPS_WITH_OPTIONAL_EVENT: &'static [&'static str] = SystemFile::STEPS_WITH_OPTIONAL_EVENT;
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = SystemFile::STEP_ALIASES;
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {

@@ -17,6 +17,7 @@ use super::{
 impl Setup for SystemFile {
     const KEYS: &'static [&'static str] = &["folder", "system"];
     const KERNELS: Option<KernelVersions> = Some(kernel::KERNELS);
+    const STEPS_WITH_OPTIONAL_EVENT: &'static [&'static str] = &[super::steps::StepKind::Await.as_str()];
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = aliases::STEP_KINDS;
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {

@@ -3,7 +3,7 @@
 //! These checks cannot be part of the parser, because it must keep accepting the plans of workers, corpora and earlier
 //! releases.
 
-use super::{Fields, Plan, PlanError, Vocabulary, When, read_file, step::FactValue};
+use super::{Action as _, Fields, Plan, PlanError, Vocabulary, When, read_file, step::FactValue};
 use crate::{
     event::path_matches,
     system::{Setup as _, System},
@@ -13,7 +13,7 @@ use crate::{
 pub(crate) enum Remark {
     /// A one-line suggestion, such as to select a newer kernel.
     Hint(String),
-    /// A mistake in a saved plan. It is only a warning, because saved plans must stay loadable.
+    /// A mistake that is only a warning, because the plan is saved or still works.
     Mistake(PlanError),
 }
 
@@ -22,15 +22,17 @@ impl<S: System> Plan<S> {
     /// warnings.
     ///
     /// It is an error if a step waits for an event with a field value that can never occur. In a plan that was saved
-    /// from a run, that is only a warning.
+    /// from a run, or in a step that continues without its event, that is only a warning.
     pub(crate) fn review(&self, text: &str) -> Result<Vec<Remark>, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |fields| {
             let mut remarks = Vec::new();
             if let Some(steps) = fields.spot("steps") {
                 for (position, step) in steps.items("a list of steps")?.enumerate() {
+                    let is_tolerated = self.recorded.is_some()
+                        || S::Setup::STEPS_WITH_OPTIONAL_EVENT.contains(&self.steps[position].action.kind());
                     match self.check_awaited_values(position, &step.fields("a step")?) {
                         Ok(()) => {}
-                        Err(mistake) if self.recorded.is_some() => remarks.push(Remark::Mistake(mistake)),
+                        Err(mistake) if is_tolerated => remarks.push(Remark::Mistake(mistake)),
                         Err(mistake) => return Err(mistake),
                     }
                 }

@@ -15,6 +15,10 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     #[doc(hidden)]
     const KERNELS: Option<crate::plan::KernelVersions> = None;
 
+    /// The kinds of steps that take effect even if their event never occurs.
+    #[doc(hidden)]
+    const STEPS_WITH_OPTIONAL_EVENT: &'static [&'static str] = &[];
+
     /// Alternative names for kinds of steps, as `(alias, name that Reenact writes)`. Unlike an outdated name, an alias
     /// does not make commands suggest the other name.
     #[doc(hidden)]
