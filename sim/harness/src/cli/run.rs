@@ -411,11 +411,9 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
                 bar.suspend(|| output::print_error(&line));
             }
         }
-        if (!is_test || cases::is_worth_suite_control(&failure.done.result))
-            && !failure.is_known()
-            && first_failures.get(&failure.symptom).is_none_or(|first| number < first.number)
-        {
-            first_failures.insert(failure.symptom.clone(), FirstFailure { number, history });
+        if !failure.is_known() && first_failures.get(&failure.symptom).is_none_or(|first| number < first.number) {
+            let is_large_suite = is_test && cases::is_large_suite(&failure.done.result);
+            first_failures.insert(failure.symptom.clone(), FirstFailure { number, history, is_large_suite });
         }
 
         let matches_until = args.until.is_reached(&failure.plan.body.known_failures, &failure.plan, &failure.done);

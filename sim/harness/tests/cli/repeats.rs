@@ -12,6 +12,8 @@ fn only_the_first_run_of_a_known_failure_is_repeated() {
         assert_eq!(script.run_count(), 5);
         assert_contains(&script.read("o/faults-2.html"), &["a write is lost"]);
         assert_contains(&script.read("o/faults-4.txt"), &["a write is lost"]);
+        let json: Value = output.parse().expect("JSON");
+        assert_eq!([0, 2].map(|run| &json["known"][run]["page"]), ["o/faults-2.html"; 2]);
         output
     });
     assert_eq!(outputs[0], outputs[1]);

@@ -140,7 +140,7 @@ pub struct FinishedJob {
     pub stderr: String,
     /// Whether the pool could not check that the run reproduces, because the second run was killed or interrupted.
     pub is_unconfirmed: bool,
-    /// Whether the pool did not repeat this violation, because the search did not intend to keep it.
+    /// Whether no second run has reproduced this violation, because the search did not intend to keep it.
     pub(crate) is_second_run_skipped: bool,
     /// The result of running the same plan without its faults, which shows whether they caused the failure. The pool
     /// leaves this empty, and commands fill it in.
@@ -380,6 +380,7 @@ impl Pool {
         if let Some(second) = self.run_retrying_if_killed(&mut None, &job, &AtomicBool::new(false))?
             && have_same_verdict(&done.result, &second.result)
         {
+            done.is_second_run_skipped &= done.result.trace_hash != second.result.trace_hash;
             done.history = second.history;
             done.result.story = second.result.story.or(done.result.story.take());
         }

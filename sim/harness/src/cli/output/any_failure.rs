@@ -331,13 +331,6 @@ pub fn replay_and_shrink_commands(system: &AnySystem, plan: &Path) -> String {
 /// Returns the lines that end a failure report in the terminal: commands to replay, shrink and inspect the saved
 /// failure, and the paths of its reports.
 pub fn follow_up_commands(system: &AnySystem, class: Class, files: &FailureFiles) -> String {
-    let is_complete = true;
-    follow_up_lines(system, class, files, is_complete)
-}
-
-/// Returns the lines of [`follow_up_commands`]. Unless `is_complete` is set, it leaves out `shrink`, `open`, and the
-/// text report if there is a page.
-pub(crate) fn follow_up_lines(system: &AnySystem, class: Class, files: &FailureFiles, is_complete: bool) -> String {
     let command = |title: &str, name: &str, file: &Path| {
         format!("{title:<10} {} {name} {}\n", system.command, inline(&called::word(file)))
     };
@@ -345,10 +338,10 @@ pub(crate) fn follow_up_lines(system: &AnySystem, class: Class, files: &FailureF
     if let Some(cut) = files.cut.as_ref().filter(|cut| **cut != files.shortest) {
         text += &command("Cut plan:", "replay", cut);
     }
-    if let Some(whole) = files.whole.as_ref().filter(|_| is_complete) {
+    if let Some(whole) = &files.whole {
         text += &command("Original:", "replay", whole);
     }
-    if class.is_violation() && is_complete {
+    if class.is_violation() {
         text += &command("Shrink:", "shrink", &files.shortest);
     }
     if system.backend.can_enter() && class.is_violation() {
@@ -358,14 +351,12 @@ pub(crate) fn follow_up_lines(system: &AnySystem, class: Class, files: &FailureF
         let replay = command("Debug:", "replay", &files.plan);
         text += &format!("{} --stop-at {time}    # prints the gdb command\n", replay.trim_end());
     }
-    if let Some(state) = &files.state
-        && is_complete
-    {
+    if let Some(state) = &files.state {
         text += &command("Open:", "open", state);
     }
 
     // "Report" names the HTML report if there is one. The text report is then listed as "Details".
-    if files.page.is_some() && is_complete {
+    if files.page.is_some() {
         text += &format!("Details:   {}\n", inline(&files.report.to_string_lossy()));
     }
     let report = files.page.as_ref().unwrap_or(&files.report);

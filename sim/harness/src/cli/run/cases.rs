@@ -52,7 +52,7 @@ const STUDIED_CONSTANT_CASES_MAX: usize = 3;
 /// The reruns of all cases may make a third as many system calls as the seeds did, but at least this many.
 const RERUN_CALLS_MIN: u64 = 1_000_000;
 
-/// A failed run of a suite with more system calls than this is not repeated. Only its failing cases are.
+/// Of the failed runs with more system calls than this, only the first few are repeated as a whole.
 const LONG_SUITE_CALLS: u64 = 100_000;
 
 /// The maximum length of a case's message in the list, and of its name in a path.
@@ -229,6 +229,7 @@ impl FailingCases {
     /// Returns the failures as the `test_cases` array of `--json`.
     pub fn as_json(&self) -> Value {
         let entry = |FailingCase { finding, seeds, delay, plan, .. }: &FailingCase| {
+            let delay = if finding.cause == Cause::Always { Some(Nanos::ZERO) } else { *delay };
             json!({
                 "name": finding.case,
                 "fingerprint": finding.fingerprint,
@@ -371,18 +372,19 @@ impl FailingCase {
     }
 }
 
-/// Whether cases failed in a run of a suite that is too long to repeat.
+/// Whether cases failed in a run of a suite that is too long to repeat each time.
 pub fn is_long_suite(result: &RunResult) -> bool {
     let has_several_cases = result.cases.as_ref().is_some_and(|cases| cases.len() > 1);
     result.verdict.check == TEST_CHECKER && has_several_cases && result.stats.steps > LONG_SUITE_CALLS
 }
 
-/// Whether to run a failed suite without delays as a whole. In a large one, the reruns of its cases say more, and cost
-/// less. A crash can make the failed run itself short.
-pub fn is_worth_suite_control(result: &RunResult) -> bool {
+/// Whether a failed suite is too large for experiments on all of it. The reruns of its cases say more, and cost less. A
+/// crash can make the failed run itself short.
+pub fn is_large_suite(result: &RunResult) -> bool {
     const CASES_MAX: usize = 20;
-    let is_large = result.verdict.check == TEST_CHECKER && result.cases.as_ref().is_some_and(|it| it.len() > CASES_MAX);
-    !is_large && !is_long_suite(result)
+    let has_many_cases =
+        result.verdict.check == TEST_CHECKER && result.cases.as_ref().is_some_and(|it| it.len() > CASES_MAX);
+    has_many_cases || is_long_suite(result)
 }
 
 /// Returns the test failures that `known` does not accept, for a run whose verdict it does not accept.

@@ -13,13 +13,19 @@ use super::{
     summary::{FailedRun, Results},
 };
 use crate::{
-    any::Search,
+    any::{AnyPlan, Search},
     cli::{
-        campaign::{self, diagnosis, pool::Pool, round, save},
-        output::any_failure,
+        campaign::{
+            self, blame, diagnosis,
+            pool::{FinishedJob, Pool},
+            round, save,
+        },
+        output::{any_failure, progress},
+        worker::Job,
     },
     report::RunHistory,
     result::{RunResult, cause::Cause},
+    run::RunOptions,
 };
 
 /// The number of distinct failures that get all experiments, and a full report in the terminal. Later ones get a short
@@ -41,6 +47,7 @@ pub(super) struct FirstFailure {
     pub number: u64,
     /// The data for its HTML report. It is dropped for the other failures with this symptom.
     pub history: Option<Box<RunHistory>>,
+    pub is_large_suite: bool,
 }
 
 /// The property that the failures in one entry of the report share.
@@ -76,8 +83,9 @@ pub(super) fn examine(
     let build = LazyCell::new(campaign::build_id);
     let mut guesses = BTreeMap::<String, usize>::new();
     let mut groups = BTreeSet::new();
+    let mut large_suites = 0;
     firsts.sort_by_key(|first| first.number);
-    for FirstFailure { number, history } in firsts {
+    for FirstFailure { number, history, is_large_suite } in firsts {
         let FailedRun { plan, done, files, .. } = results.failures.get_mut(&number).expect("it is one of the failures");
         let tested = guesses.entry(done.result.verdict.fingerprint.clone()).or_default();
         *tested += 1;
@@ -85,6 +93,15 @@ pub(super) fn examine(
             continue;
         }
         done.history = history;
+
+        if is_large_suite {
+            large_suites += 1;
+            if large_suites <= FAILURES_IN_FULL {
+                progress::during("repeating the suite", || repeat_suite(pool, plan, done, &args.without_check))?;
+                *files = save::save_failure(&args.out, plan, done, &build);
+            }
+            continue;
+        }
 
         // Without a damaged file, the best guess is the whole round in which the run failed.
         if (done.result.likeliest_damage().is_none() || any_failure::skips_experiments())
@@ -101,6 +118,16 @@ pub(super) fn examine(
             *files = save::save_failure(&args.out, plan, done, &build);
         }
     }
+    Ok(())
+}
+
+/// Gives the failure of a large suite its second run, unless it had one, and its run without faults.
+fn repeat_suite(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob, without_checks: &[String]) -> std::io::Result<()> {
+    if done.is_second_run_skipped {
+        let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
+        pool.add_report(Job { options, ..Job::new(done.number, plan) }, done)?;
+    }
+    done.blame = blame::run_without_faults(pool, plan, &done.result.verdict, without_checks)?;
     Ok(())
 }
 

@@ -240,7 +240,7 @@ fn print_failure(jobs: &Jobs<'_>, group: &[&FailedRun], in_full: bool) {
     let mut text = if in_full { any_failure::explanation_if_faults_matter(plan, done) } else { String::new() };
     text += &other_runs_lines(group, is_complete);
     text += &match &failure.files {
-        Ok(files) => any_failure::follow_up_lines(plan.system, class, files, is_complete),
+        Ok(files) => any_failure::follow_up_commands(plan.system, class, files),
         Err(_) => text::guarded(&format!("This failure could not be saved. Its plan:\n\n{plan}\n")),
     };
     if class.is_violation() && has_system_file {
@@ -316,8 +316,8 @@ fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
     json!({
         "runs": results.tally.total().runs,
         "rows": rows_as_json(&results.tally),
-        "failures": new.into_iter().map(failed_run_as_json).collect::<Vec<_>>(),
-        "known": known.into_iter().map(failed_run_as_json).collect::<Vec<_>>(),
+        "failures": failed_runs_as_json(&new),
+        "known": failed_runs_as_json(&known),
         "unarmed": results.unarmed.values().collect::<Vec<_>>(),
         "known_not_met": known::unused_entries(&summary.known_entries, &known_failure_counts(jobs, summary)),
         "setup_failed": results.setup_failed,
@@ -335,9 +335,30 @@ fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
     })
 }
 
+/// Returns the `--json` objects for failed runs. A run that was not repeated has no HTML report, so it names that of
+/// the first run with its fingerprint.
+fn failed_runs_as_json(runs: &[&FailedRun]) -> Vec<serde_json::Value> {
+    let mut first_pages = BTreeMap::new();
+    for FailedRun { done, files, .. } in runs.iter().copied() {
+        if let Some(page) = files.as_ref().ok().and_then(|files| files.page.as_ref()) {
+            first_pages.entry(&done.result.verdict.fingerprint).or_insert(page);
+        }
+    }
+
+    let mut objects = Vec::new();
+    for run in runs {
+        let mut object = failed_run_as_json(run);
+        if run.done.is_second_run_skipped && object["page"].is_null() {
+            object["page"] = json!(first_pages.get(&run.done.result.verdict.fingerprint));
+        }
+        objects.push(object);
+    }
+    objects
+}
+
 /// Returns the `--json` object for a failed run: the fields of any run, plus the result of the same plan without
 /// faults, and the paths of its saved files. If saving failed, `not-kept` holds the text of the plan.
-fn failed_run_as_json(FailedRun { plan, done, files, .. }: &FailedRun) -> serde_json::Value {
+fn failed_run_as_json(run @ FailedRun { plan, done, files, .. }: &FailedRun) -> serde_json::Value {
     let files = files.as_ref().ok();
     // For compatibility, the field `outcome` lists what the run did and checked as sentences among the failpoint
     // counts.
@@ -350,7 +371,7 @@ fn failed_run_as_json(FailedRun { plan, done, files, .. }: &FailedRun) -> serde_
     object["armed"] = json!(done.result.is_armed());
     object["outcome"] = json!(outcome);
     object["without_faults"] = json!(done.blame);
-    object["unconfirmed"] = json!(done.is_unconfirmed);
+    object["unconfirmed"] = json!(done.is_unconfirmed || (done.is_second_run_skipped && !run.is_known()));
     object["plan"] = json!(files.map(|files| &files.plan));
     object["cut_plan"] = json!(files.and_then(|files| files.cut.as_ref()));
     object["report"] = json!(files.map(|files| &files.report));
