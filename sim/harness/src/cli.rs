@@ -15,6 +15,7 @@
 //! | `campaign` | the worker pool, the totals of many runs, and saving failures |
 //! | `output` | tables and reports, for people and for CI servers |
 //! | `input`, `seeds`, `exit` | validation of plan files and names, seed ranges, exit statuses |
+//! | `overwrite` | decides whether an output may replace an existing file |
 //! | `tested` | selects the system under test, and generates its plans |
 //! | `regression_plan` | a saved plan as a regression test for a later build |
 //! | `current_build` | the options that run a saved plan against the current build |
@@ -57,6 +58,8 @@ mod list;
 pub mod meter;
 #[doc(hidden)]
 pub mod output;
+#[doc(hidden)]
+pub mod overwrite;
 mod plan;
 #[doc(hidden)]
 pub mod provisional;

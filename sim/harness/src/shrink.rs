@@ -130,6 +130,10 @@ impl<'a, S: System> Search<'a, S> {
         &self.best
     }
 
+    pub(crate) fn is_in_last_round(&self) -> bool {
+        self.round + 1 >= ROUNDS.len()
+    }
+
     /// Returns the next plans to try, most promising first. The list is empty once the search is finished.
     ///
     /// Then call [`Search::adopt`] with the first attempt that fails in the same way, or [`Search::reject`] if none

@@ -25,6 +25,7 @@ use harness::{
         input::{self, Refused},
         interrupt,
         output::{self, progress},
+        overwrite::OutputKind,
     },
     plan::Nanos,
     system::Setup as _,
@@ -92,6 +93,10 @@ impl Args {
         let system_name = self.system.file_stem().unwrap_or_default();
         let out = self.out.clone().unwrap_or_else(|| PathBuf::from("target/reenact/coverage").join(system_name));
         input::out_folder("--out", &out)?;
+        let page_path = out.join("index.html");
+        let lcov_path = out.join("coverage.info");
+        OutputKind::Page.check_replaceable("--out", &page_path)?;
+        OutputKind::Lcov.check_replaceable("--out", &lcov_path)?;
         let scenarios = self.selected_scenarios(&system)?;
 
         interrupt::listen()?;
@@ -100,8 +105,6 @@ impl Args {
             report => report?,
         };
 
-        let page_path = out.join("index.html");
-        let lcov_path = out.join("coverage.info");
         let lcov = text::lcov(&report);
         let write_error = || format!("cannot write to {}", out.display());
         fs::create_dir_all(&out).with_context(write_error)?;

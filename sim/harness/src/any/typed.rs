@@ -116,6 +116,8 @@ pub(crate) trait AnySearch {
     /// Reports which of the latest `attempts` reproduced the failure, by index, so that the search continues from that
     /// plan. `None` means that none did.
     fn report_result(&mut self, position: Option<usize>);
+    /// Whether the latest `attempts` only try many seeds for the removal of single steps.
+    fn is_in_last_round(&self) -> bool;
 }
 
 impl<S: System> TypedOperations for PhantomData<S> {
@@ -279,5 +281,9 @@ impl<S: System> AnySearch for ErasedSearch<S> {
             Some(position) => self.search.adopt(self.attempts.swap_remove(position)),
             None => self.search.reject(),
         }
+    }
+
+    fn is_in_last_round(&self) -> bool {
+        self.search.is_in_last_round()
     }
 }

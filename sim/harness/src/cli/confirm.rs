@@ -16,7 +16,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use self::old_build::{OldBuild, old_build};
+use self::old_build::{OldBuild, old_build, record_test};
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
@@ -79,7 +79,7 @@ const FIXED_CAVEAT: &str =
 const AFTER_HELP: &str = "\
 The new build has the present files and images, or what --system and --path name. A shrunk plan records how often the
 old build fails. Otherwise, that rate is measured on --old, or on the images, system file and releases that the plan
-pins, and is added to the plan.
+pins, and is added to the plan unless you pass --no-update.
 
 Unless its runs are cheap, the command stops when the answer is clear. With --runs, the new build always runs all seeds,
 to find a bug that became rarer.
@@ -96,8 +96,8 @@ Exit status:
 #[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// The failing plan; a shrunk plan needs fewer seeds
-    #[arg(value_name = "FILE.toml")]
-    file: PathBuf,
+    #[arg(value_name = "FILE.toml", required = true)]
+    files: Vec<PathBuf>,
     /// A copy of the system file's directory from before the fix, or an earlier build of this program
     #[arg(long, value_name = "DIR|PROGRAM")]
     old: Option<PathBuf>,
@@ -112,6 +112,9 @@ pub struct Args {
     /// Directory for the plan and the report if the new build fails
     #[arg(long, value_name = "DIR", default_value = "target/reenact/confirm")]
     out: PathBuf,
+    /// Does not add the measured failure rate to the plan's file
+    #[arg(long)]
+    no_update: bool,
     /// Prints one JSON object
     #[arg(long)]
     json: bool,
@@ -122,9 +125,10 @@ pub struct Args {
 /// Runs the `confirm` command: runs the plan on both builds, prints the conclusion, and returns the exit status.
 pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let began = Instant::now();
-    let mut plan = input::any_plan_file(systems, &args.file)?;
+    let file = input::one_plan_file(&args.files)?;
+    let mut plan = input::any_plan_file(systems, file)?;
     let recorded = plan.recorded.clone().filter(|recorded| recorded.class.is_violation()).ok_or_else(|| {
-        Refused(format!("{} has no recorded failure; name a plan of `run`, `fuzz` or `shrink`", args.file.display()))
+        Refused(format!("{} has no recorded failure; name a plan of `run`, `fuzz` or `shrink`", file.display()))
     })?;
     input::out_folder("--out", &args.out)?;
 
@@ -147,7 +151,10 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if !results.rules_out_fix() {
         let mut is_rate_usable = args.old.is_none() && (old.is_some() || !plan.changed_files().is_empty());
         if let Some(old) = old.as_ref().filter(|_| plan.measured.is_none() && measure::applies_to(&plan)) {
-            plan.measured = old.measure_and_record(&plan, &args)?.map(Into::into);
+            plan.measured = old.measure(&plan, args.runs)?.map(Into::into);
+            if let Some(test) = plan.measured.as_deref().filter(|_| !args.no_update) {
+                record_test(&plan, test, file)?;
+            }
             is_rate_usable = true;
         }
         let mut test = args.build.test_for(systems, &plan, &regression)?;

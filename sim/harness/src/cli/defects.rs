@@ -24,7 +24,7 @@ use self::{
 };
 use crate::{
     any::{AnySystem, Systems},
-    cli::{campaign::save, exit, input, output, run::jobs, tested::TestedSystem, worker},
+    cli::{campaign::save, exit, input, output, overwrite::OutputKind, run::jobs, tested::TestedSystem, worker},
     system::System,
 };
 
@@ -178,7 +178,7 @@ pub(super) fn run_command(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
 
     if let Some(out) = &args.out {
-        input::out_file("--out", out)?;
+        OutputKind::DefectResults.check_destination("--out", out)?;
     }
     let (results, errors) = measure(system, &defects, &args);
     if args.json {

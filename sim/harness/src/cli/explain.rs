@@ -15,6 +15,7 @@ use crate::{
             self, progress,
             text::{continued, inline},
         },
+        overwrite::OutputKind,
         report::{self, comparison_runs},
         run::PoolArgs,
         worker::Job,
@@ -43,8 +44,8 @@ Exit status:
 #[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// A plan that fails
-    #[arg(value_name = "PLAN.toml")]
-    file: PathBuf,
+    #[arg(value_name = "PLAN.toml", required = true)]
+    files: Vec<PathBuf>,
     /// File for the HTML report [default: PLAN.html]
     #[arg(short, long, value_name = "OUT.html")]
     out: Option<PathBuf>,
@@ -58,9 +59,10 @@ pub struct Args {
 /// Runs the `explain` command: prints how often the plan still fails when rerun from each point in time, and writes the
 /// HTML report.
 pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let plan = input::any_plan_file(systems, &args.file)?;
-    let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("html"));
-    input::out_file("--out", &out)?;
+    let file = input::one_plan_file(&args.files)?;
+    let plan = input::any_plan_file(systems, file)?;
+    let out = args.out.clone().unwrap_or_else(|| file.with_extension("html"));
+    OutputKind::Page.check_destination("--out", &out)?;
     interrupt::listen()?;
 
     let pool = args.pool.pool(plan.system);
@@ -71,7 +73,7 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
         output::print(&format!(
             "{}: {}\nOnly a plan that fails can be explained.\n",
             result.verdict.class,
-            args.file.display()
+            file.display()
         ));
         return Ok(exit::VOID);
     }
@@ -89,7 +91,7 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
     ));
     comparisons.curve = curve;
     let blame = blame::run_without_faults(&pool, &plan, &result.verdict, blame::NO_DISABLED_CHECKS)?;
-    report::write_html(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
+    report::write_html(&out, file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("Page: {}\n", out.display()));
     Ok(exit::PASSED)
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
-    cli::{called, output, seeds::Seeds, tested::TestedSystem},
+    cli::{called, campaign::save, output, seeds::Seeds, tested::TestedSystem},
     plan::{Place, Plan, PlanError, Remark, Vocabulary, decode_utf8, error::nearest, vocabulary},
     renamed::Renamed,
     scenario::{self, GenerateOptions, Scenario},
@@ -102,6 +102,17 @@ pub(crate) fn plan_files(arguments: &[PathBuf]) -> Result<Vec<PathBuf>, Refused>
         files.extend(found);
     }
     Ok(files)
+}
+
+/// Returns the file for a command that takes one plan. A pattern such as `*.toml` also matches the `cut-` and `whole-`
+/// plans of a failure, so these may accompany their original.
+pub(crate) fn one_plan_file(files: &[PathBuf]) -> Result<&Path, Refused> {
+    let is_original = |original: &&PathBuf| {
+        files.iter().all(|file| file == *original || save::original_plan_path(file).as_ref() == Some(*original))
+    };
+    files.iter().find(is_original).map(PathBuf::as_path).ok_or_else(|| {
+        Refused(format!("this command takes the plan of one failure, but got {} files; name only one", files.len()))
+    })
 }
 
 /// Finds the `.toml` plan files in a directory and its subdirectories, sorted by path. Does not follow symbolic links

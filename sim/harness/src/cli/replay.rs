@@ -40,6 +40,7 @@ use crate::{
         current_build::CurrentBuildArgs,
         exit, input,
         output::{self, progress, text::inline},
+        overwrite::OutputKind,
         regression_plan::RegressionPlan,
         regression_test::RegressionTest,
         run::PoolArgs,
@@ -161,7 +162,14 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     args.files = input::plan_files(&args.files)?;
     // Naming a system file or a release implies `--present`.
     args.present |= args.build.is_any_given();
+    let needs_one_plan = args.record.is_some() || args.stop_at.is_some() || (args.seeds.is_some() && !args.present);
+    if needs_one_plan && let Ok(file) = input::one_plan_file(&args.files) {
+        args.files = vec![file.to_owned()];
+    }
     refuse_several_runs(&args)?;
+    if let Some(path) = &args.record {
+        OutputKind::Trace.check_replaceable("--record", path)?;
+    }
     let saved = args.files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<Vec<_>, _>>()?;
     let prepare =
         |plan| if args.present { args.build.apply_to(systems, plan) } else { Ok(RegressionPlan::pinned(plan)) };

@@ -16,6 +16,7 @@ use crate::{
         campaign::{self, blame, interrupt, save},
         exit, input,
         output::{self, any_failure, text},
+        overwrite::OutputKind,
         run::PoolArgs,
     },
     report::{
@@ -39,8 +40,8 @@ Exit status:
 #[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// A plan, or the directory of a corpus
-    #[arg(value_name = "PLAN.toml|CORPUS")]
-    file: PathBuf,
+    #[arg(value_name = "PLAN.toml|CORPUS", required = true)]
+    files: Vec<PathBuf>,
     /// File for the HTML report [default: PLAN.html, CORPUS/index.html]
     #[arg(short, long, value_name = "OUT.html")]
     out: Option<PathBuf>,
@@ -51,18 +52,19 @@ pub struct Args {
 /// Runs the `report` command. A directory is read as a corpus. A plan is run, together with the variations that its
 /// report compares it with.
 pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    if args.file.is_dir() {
-        let out = args.out.unwrap_or_else(|| args.file.join(corpus::INDEX));
-        input::out_file("--out", &out)?;
-        let (page, headline) = corpus::render(systems, &args.file)?;
+    let file = input::one_plan_file(&args.files)?;
+    if file.is_dir() {
+        let out = args.out.unwrap_or_else(|| file.join(corpus::INDEX));
+        OutputKind::Page.check_destination("--out", &out)?;
+        let (page, headline) = corpus::render(systems, file)?;
         save::write_atomically(&out, &page)?;
         output::print(&format!("{headline}\nPage: {}\n", out.display()));
         return Ok(exit::PASSED);
     }
 
-    let plan = input::any_plan_file(systems, &args.file)?;
-    let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("html"));
-    input::out_file("--out", &out)?;
+    let plan = input::any_plan_file(systems, file)?;
+    let out = args.out.clone().unwrap_or_else(|| file.with_extension("html"));
+    OutputKind::Page.check_destination("--out", &out)?;
     interrupt::listen()?;
 
     let pool = args.pool.pool(plan.system);
@@ -74,7 +76,7 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    write_html(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
+    write_html(&out, file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("{}\nPage: {}\n", text::continued(&plan.system.sentence(&result), ""), out.display()));
     Ok(exit::PASSED)
 }

@@ -27,6 +27,7 @@ use crate::{
         },
         exit, input,
         output::{self, any_failure, counted, progress, text},
+        overwrite::OutputKind,
         regression_test::measure,
         report,
         run::PoolArgs,
@@ -57,7 +58,7 @@ const ANCHORING_TIME_DIVISOR: u32 = 5;
 /// With a system file, the search for lost writes gets one part in this many of the budget, and the page half as much.
 const EXTRAS_TIME_DIVISOR: u32 = 6;
 
-/// The share of its remaining time that `shrink` reserves for choosing and measuring the regression test.
+/// The share of its remaining time that `shrink` keeps for the regression test, unless removing steps needs it.
 const MEASURING_TIME_SHARE: f64 = 0.4;
 
 /// The checker name in the placeholder verdict of a run that an interruption or the end of the budget stopped.
@@ -71,8 +72,8 @@ const UNFINISHED_ADVICE: &str = "Accept:    shrink the smaller plan to the end t
 #[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// A plan that fails
-    #[arg(value_name = "FILE.toml")]
-    file: PathBuf,
+    #[arg(value_name = "FILE.toml", required = true)]
+    files: Vec<PathBuf>,
     /// File for the smaller plan [default: FILE.shrunk.toml]
     #[arg(short, long, value_name = "OUT.toml")]
     out: Option<PathBuf>,
@@ -86,14 +87,11 @@ pub struct Args {
 /// Runs the `shrink` command: reproduces the failure, searches for a smaller plan, and writes that plan and its HTML
 /// report.
 pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let file = args.file.display();
-    let plan = input::any_plan_file(systems, &args.file)?;
-    let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("shrunk.toml"));
-    input::out_file("--out", &out)?;
-    if input::is_same(&args.file, &out) {
-        let refused = format!("--out: {} is the plan to shrink; name another file", out.display());
-        return Err(input::Refused(refused).into());
-    }
+    let path = input::one_plan_file(&args.files)?;
+    let file = path.display();
+    let plan = input::any_plan_file(systems, path)?;
+    let out = args.out.clone().unwrap_or_else(|| path.with_extension("shrunk.toml"));
+    check_destination(&args.files, &out)?;
     interrupt::listen()?;
 
     let began = Instant::now();
@@ -101,6 +99,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let mut shrinker = Shrinker {
         pool: Pool { deadline: Some(deadline), ..args.pool.pool(plan.system).with_directory_listing(&plan) },
         deadline,
+        spare_time: Duration::ZERO,
     };
     let (first, _) = progress::during("reproducing the failure", || shrinker.reproduce(&plan))?;
     if interrupt::happened() {
@@ -125,7 +124,8 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let share = if measure::applies_to(&plan) { MEASURING_TIME_SHARE } else { 0.0 };
     let measuring_time = shrinker.deadline.saturating_duration_since(Instant::now()).mul_f64(share);
     shrinker.deadline -= measuring_time;
-    let uncut = save::uncut_plan_path(&args.file).and_then(|path| input::any_plan_file(systems, &path).ok());
+    shrinker.spare_time = measuring_time;
+    let uncut = save::uncut_plan_path(path).and_then(|path| input::any_plan_file(systems, &path).ok());
     let unshrunk = measure::unshrunk_variants(&plan, &first, uncut.as_ref());
     // A cut drops the plan's triggers, which a hand-written plan must keep.
     let may_cut = uncut.is_none() && first.triggers.is_empty();
@@ -137,6 +137,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         None => shrinker.search(&plan, first, save)?,
     };
     save(&shrunk)?;
+    let measuring_time = measuring_time.min(deadline.saturating_duration_since(Instant::now()));
     // The cause helps to aim the regression test, so it may take a quarter of that time.
     shrunk.diagnose(&Pool { deadline: Some(deadline - measuring_time * 3 / 4), ..shrinker.pool }, Search::Guess)?;
     let rate = shrunk.measure(
@@ -178,6 +179,20 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         }
     }
     Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
+}
+
+/// Checks that the smaller plan and its HTML report replace neither the `inputs` nor each other, nor any unrelated file.
+fn check_destination(inputs: &[PathBuf], out: &Path) -> Result<(), input::Refused> {
+    let refused = |problem: &str| input::Refused(format!("--out: {} {problem}; name another file", out.display()));
+    OutputKind::Plan.check_destination("--out", out)?;
+    if inputs.iter().any(|file| input::is_same(file, out)) {
+        return Err(refused("is the plan to shrink"));
+    }
+    let page = out.with_extension("html");
+    if page == out {
+        return Err(refused("is the name of the plan's HTML report"));
+    }
+    OutputKind::Page.check_replaceable("--out", &page)
 }
 
 /// Returns the line that says how many of the plan's `original_steps` are left, and whether the search stopped early.
@@ -264,7 +279,8 @@ impl ShrunkPlan {
     /// the time limit that shrinking had. Returns an empty string, and writes nothing, if the plan was not verified in
     /// a fresh process.
     pub fn write_page(&self, pool: &Pool, plan_file: &Path, budget: Duration) -> anyhow::Result<String> {
-        let Some(history) = &self.history else { return Ok(String::new()) };
+        // A device such as `/dev/stdout` has no directory of its own for the report.
+        let Some(history) = self.history.as_ref().filter(|_| plan_file.is_file()) else { return Ok(String::new()) };
         let deadline = Instant::now() + REPORT_TIME_MIN.max(budget / 2);
         let deadline = pool.deadline.map_or(deadline, |pool_deadline| deadline.min(pool_deadline));
         let comparisons = report::comparison_runs::run_all(pool, &self.plan, &self.result, history, Some(deadline))?;
@@ -322,6 +338,8 @@ pub struct Shrinker {
     pub pool: Pool,
     /// The wall-clock time after which the search starts no more candidates.
     pub deadline: Instant,
+    /// The time after the deadline that the search may use to finish removing steps.
+    pub spare_time: Duration,
 }
 
 /// A description of one simplification, for the progress bar, and the smaller plan to try.
@@ -399,17 +417,27 @@ impl Shrinker {
         let backend = plan.system.backend;
 
         let mut rejected = BTreeSet::new();
-        while self.adopt_first(backend.shrink_shortcuts(&best.plan, &best.result), &mut best, &mut rejected, &bar)? {
+        let extended = self.with_spare_time();
+        while extended.adopt_first(
+            backend.shrink_shortcuts(&best.plan, &best.result),
+            &mut best,
+            &mut rejected,
+            &bar,
+        )? {
             on_better(&best)?;
         }
 
         // Reserve time for tying the faults to events, because simplifying could use up all of it.
         let left = self.deadline.saturating_duration_since(Instant::now());
         let reserve = if plan.system.needs_system_file { left / ANCHORING_TIME_DIVISOR } else { Duration::ZERO };
-        let simplifier = Self { pool: self.pool, deadline: self.deadline - reserve };
+        let spare_reserve = self.spare_time / ANCHORING_TIME_DIVISOR;
+        let simplifier =
+            Self { pool: self.pool, deadline: self.deadline - reserve, spare_time: self.spare_time - spare_reserve };
         simplifier.simplify(&mut best, &mut on_better, &bar)?;
 
-        self.adopt_first(backend.event_anchored_plans(&best.plan, &best.result), &mut best, &mut rejected, &bar)?;
+        let deadline = (Instant::now() + spare_reserve).clamp(self.deadline, extended.deadline);
+        let anchorer = Self { deadline, ..extended };
+        anchorer.adopt_first(backend.event_anchored_plans(&best.plan, &best.result), &mut best, &mut rejected, &bar)?;
         bar.finish_and_clear();
         if interrupt::happened() {
             best.is_done = false;
@@ -424,6 +452,10 @@ impl Shrinker {
             _ if self.pool.is_over() => Ok(ShrunkPlan { is_done: false, ..best }),
             _ => anyhow::bail!("the shrunk plan gives another trace in a fresh process:\n{}", best.plan),
         }
+    }
+
+    fn with_spare_time(&self) -> Self {
+        Self { pool: self.pool, deadline: self.deadline + self.spare_time, spare_time: Duration::ZERO }
     }
 
     /// Applies the general simplifications to `best` until none is left or time runs out: fewer steps, shorter times
@@ -442,13 +474,20 @@ impl Shrinker {
         // The first plan that had as few steps as the best one, before its times and settings were tidied up.
         let mut untidy_plan = best.plan.clone();
         let mut untidy_result = best.result.clone();
+        let mut has_skipped_candidates = false;
         loop {
             let candidates = search.attempts();
             if candidates.is_empty() {
-                best.is_done = true;
+                best.is_done = !has_skipped_candidates;
                 break;
             }
-            let batch = self.run_batch(&candidates, &best.result, bar)?;
+            // The last round is long and rarely removes a step, so it would only use up the spare time.
+            let may_use_spare_time = !self.spare_time.is_zero() && !search.is_in_last_round();
+            let batch = if may_use_spare_time {
+                self.run_batch_with_spare_time(&candidates, best, bar)?
+            } else {
+                self.run_batch(&candidates, &best.result, bar)?
+            };
             best.attempts += batch.attempts;
             match batch.reproduced {
                 Some((position, result)) => {
@@ -464,8 +503,13 @@ impl Shrinker {
                     best.result = result;
                     on_better(best)?;
                 }
-                None if Instant::now() >= self.deadline || interrupt::happened() => break,
-                None => search.report_result(None),
+                None if interrupt::happened() => break,
+                None if Instant::now() < self.deadline => search.report_result(None),
+                None if may_use_spare_time && Instant::now() < self.deadline + self.spare_time => {
+                    has_skipped_candidates = true;
+                    search.report_result(None);
+                }
+                None => break,
             }
         }
 
@@ -506,6 +550,26 @@ impl Shrinker {
         best.plan = plan;
         best.result = result;
         Ok(true)
+    }
+
+    /// Like [`Self::run_batch`], but the leading candidates that remove steps from `best` may use the spare time.
+    fn run_batch_with_spare_time(
+        &self,
+        candidates: &[Candidate],
+        best: &ShrunkPlan,
+        bar: &ProgressBar,
+    ) -> anyhow::Result<BatchResult> {
+        let steps = best.plan.body.steps.len();
+        let count = candidates.iter().take_while(|(_, plan)| plan.body.steps.len() < steps).count();
+        let removals = self.with_spare_time().run_batch(&candidates[..count], &best.result, bar)?;
+        if removals.reproduced.is_some() {
+            return Ok(removals);
+        }
+        let others = self.run_batch(&candidates[count..], &best.result, bar)?;
+        Ok(BatchResult {
+            reproduced: others.reproduced.map(|(position, result)| (count + position, result)),
+            attempts: removals.attempts + others.attempts,
+        })
     }
 
     /// Runs the candidates in parallel until the deadline, and finds the first in list order that fails in the same way

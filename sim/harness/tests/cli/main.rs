@@ -5,6 +5,7 @@ mod campaigns;
 mod corpora;
 mod histories;
 mod obligations;
+mod outputs;
 mod program;
 mod repeats;
 mod runs;

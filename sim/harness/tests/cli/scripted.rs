@@ -121,6 +121,9 @@ impl System for Scripted {
                 interrupt_command(signal);
             }
         }
+        if is_due("takes-10s") {
+            std::thread::sleep(std::time::Duration::from_secs(10));
+        }
         let verdict = if is_due("passes") { Verdict::pass(1, 1, 1) } else { verdict(plan) };
         let mut outcome = Outcome { verdict, ..Outcome::harness("", "") };
         if is_due("sigint-after-verdict") {

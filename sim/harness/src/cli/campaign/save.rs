@@ -5,8 +5,9 @@
 //! modules use [`write_atomically`] for their files, too.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::{File, Metadata, OpenOptions},
     io::Write,
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
     path::{Path, PathBuf},
 };
 
@@ -14,7 +15,7 @@ use anyhow::Context;
 
 use crate::{
     any::AnyPlan,
-    cli::{campaign::pool::FinishedJob, output::any_failure, report},
+    cli::{campaign::pool::FinishedJob, output::any_failure, overwrite::OutputKind, report},
     plan::{Nanos, vocabulary::HAND_WRITTEN},
     report::page::Others,
 };
@@ -82,9 +83,16 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
         Nanos::millis(whole_millis)
     });
     // With a prefix, patterns such as `faults-*.toml` match only the original.
-    let cut = save_cut_plan(out_dir.join(format!("{CUT_PREFIX}{stem}.toml")), done, build)?;
+    let [cut, whole] = [CUT_PREFIX, WHOLE_PREFIX].map(|prefix| out_dir.join(format!("{prefix}{stem}.toml")));
+    for path in [&file("toml"), &cut, &whole] {
+        OutputKind::Plan.require_replaceable(path)?;
+    }
+    if let Some(page) = &page {
+        OutputKind::Page.require_replaceable(page)?;
+    }
+    let cut = save_cut_plan(cut, done, build)?;
     let shortest = cut.clone().filter(|_| result.guilty_step().is_some()).unwrap_or_else(|| file("toml"));
-    let whole = replace_or_remove(out_dir.join(format!("{WHOLE_PREFIX}{stem}.toml")), done.whole_plan.as_deref())?;
+    let whole = replace_or_remove(whole, done.whole_plan.as_deref())?;
     let files = FailureFiles { plan: file("toml"), cut, whole, shortest, report: file("txt"), page, state, hangs_at };
 
     write_atomically(&files.plan, &plan.to_saved_text(result, build))?;
@@ -110,6 +118,11 @@ pub fn uncut_plan_path(path: &Path) -> Option<PathBuf> {
     Some(path.with_file_name(path.file_name()?.to_str()?.strip_prefix(CUT_PREFIX)?))
 }
 
+/// Returns the path of the original plan, if `path` is named like a cut plan or a whole plan.
+pub fn original_plan_path(path: &Path) -> Option<PathBuf> {
+    uncut_plan_path(path).or_else(|| Some(path.with_file_name(path.file_name()?.to_str()?.strip_prefix(WHOLE_PREFIX)?)))
+}
+
 /// Writes a failure's cut plan to `path`, and returns that path. If it has none, removes that of an earlier failure.
 pub fn save_cut_plan(path: PathBuf, done: &FinishedJob, build: &str) -> anyhow::Result<Option<PathBuf>> {
     replace_or_remove(path, done.cut.as_ref().map(|cut| cut.plan.to_saved_text(&cut.result, build)).as_deref())
@@ -128,17 +141,18 @@ fn replace_or_remove(path: PathBuf, text: Option<&str>) -> anyhow::Result<Option
 }
 
 /// Creates or replaces a file atomically and durably. If writing fails, for example because the disk is full, the old
-/// content remains. Symbolic links are followed, and pipes and devices are written directly.
+/// content remains. A replaced file keeps its mode, and its owner and group where that is permitted. Symbolic links are
+/// followed, and pipes and devices are written directly.
 pub fn write_atomically(path: &Path, text: &str) -> anyhow::Result<()> {
-    let resolved = std::fs::canonicalize(path);
-    let path = resolved.as_deref().unwrap_or(path);
-    if path.metadata().is_ok_and(|existing| !existing.is_file()) {
+    let existing = path.metadata().ok();
+    if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
         let written = OpenOptions::new().write(true).open(path).and_then(|mut file| file.write_all(text.as_bytes()));
         return written.with_context(|| format!("cannot write {}", path.display()));
     }
 
+    let path = &follow_links(path)?;
     let partial = path.with_extension(format!("{}.{PARTIAL_EXTENSION}", std::process::id()));
-    let written = write_and_sync(&partial, text).and_then(|()| std::fs::rename(&partial, path));
+    let written = write_and_sync(&partial, text, existing.as_ref()).and_then(|()| std::fs::rename(&partial, path));
     if written.is_err() {
         // Ignore a failed cleanup, so that the original error is reported.
         let _ = std::fs::remove_file(&partial);
@@ -147,9 +161,29 @@ pub fn write_atomically(path: &Path, text: &str) -> anyhow::Result<()> {
     sync_parent_dir(path)
 }
 
-/// Creates or truncates a file, writes `text` to it, and waits until that is on disk.
-fn write_and_sync(path: &Path, text: &str) -> std::io::Result<()> {
-    let mut file = File::create(path)?;
+/// Unlike `canonicalize`, this also follows a link whose target does not exist yet.
+fn follow_links(path: &Path) -> anyhow::Result<PathBuf> {
+    /// The limit of Linux.
+    const LINKS_MAX: usize = 40;
+
+    let mut resolved = path.to_owned();
+    for _ in 0..=LINKS_MAX {
+        let Ok(target) = resolved.read_link() else { return Ok(resolved) };
+        resolved = resolved.parent().unwrap_or(Path::new("")).join(target);
+    }
+    anyhow::bail!("cannot write {}: too many levels of symbolic links", path.display())
+}
+
+/// Writes a file that has the mode and the owner of the one that it `replaces`.
+fn write_and_sync(path: &Path, text: &str, replaces: Option<&Metadata>) -> std::io::Result<()> {
+    // Nobody else may open the file before it has its final mode.
+    let initial_mode = if replaces.is_some() { 0o600 } else { 0o666 };
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(initial_mode).open(path)?;
+    if let Some(old) = replaces {
+        // Only root can give a file away, and some file systems support neither owners nor modes.
+        let _ = fchown(&file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&file, None, Some(old.gid())));
+        let _ = file.set_permissions(old.permissions());
+    }
     file.write_all(text.as_bytes())?;
     file.sync_all()
 }
@@ -176,5 +210,24 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&file).expect("the file exists"), "after");
         write_atomically(Path::new("/dev/null"), "text").expect("the device accepts any text");
         assert!(!Path::new("/dev/null").is_file());
+
+        std::fs::remove_file(&file).expect("the file exists");
+        write_atomically(&link, "new").expect("the link leads to a writable directory");
+        assert!(link.is_symlink() && file.is_file());
+    }
+
+    #[test]
+    fn a_replaced_file_keeps_its_mode_and_owner() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        // This works only for root.
+        let _ = std::os::unix::fs::chown(&file, Some(1), Some(2));
+        let attributes = || file.path().metadata().map(|it| (it.mode(), it.uid(), it.gid())).expect("the file exists");
+        for mode in [0o600, 0o664, 0o750] {
+            let permissions = std::os::unix::fs::PermissionsExt::from_mode(mode);
+            std::fs::set_permissions(&file, permissions).expect("the file is ours");
+            let before = attributes();
+            write_atomically(file.path(), "text").expect("the directory is writable");
+            assert_eq!(attributes(), before);
+        }
     }
 }

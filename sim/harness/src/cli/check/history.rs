@@ -17,6 +17,7 @@ use crate::cli::{
     check::{anomalies, page},
     exit, input,
     output::{self, counted},
+    overwrite::OutputKind,
 };
 
 /// The anomalies in a history that some systems allow. Each row has the anomaly's name, and the hint that `check`
@@ -71,7 +72,7 @@ impl Args {
             Some(_) if file_count > 1 => {
                 Err(input::Refused("--html writes the page of one history; check the files one by one".to_owned()))
             }
-            Some(out) => input::out_file("--html", out),
+            Some(out) => OutputKind::Page.check_destination("--html", out),
             None => Ok(()),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, path::Path, time::Instant};
 
-use super::{Args, RUNS_DEFAULT};
+use super::RUNS_DEFAULT;
 use crate::{
     any::AnyPlan,
     cli::{
@@ -55,9 +55,8 @@ impl OldBuild {
         Pool { deadline, confirm_failures: false, ..self.pool }
     }
 
-    /// Chooses and measures a regression test, and adds it to the file of the `saved` plan. Returns `None` if the plan
-    /// does not fail on this build.
-    pub fn measure_and_record(&self, saved: &AnyPlan, args: &Args) -> anyhow::Result<Option<MeasuredTest>> {
+    /// Chooses and measures a regression test. Returns `None` if the `saved` plan does not fail on this build.
+    pub fn measure(&self, saved: &AnyPlan, runs: Option<usize>) -> anyhow::Result<Option<MeasuredTest>> {
         let pool = self.limited_pool();
         let own = RegressionPlan { plan: self.plan.clone(), ..RegressionPlan::pinned(saved) };
         let mut failure = None;
@@ -67,18 +66,21 @@ impl OldBuild {
             ControlFlow::Continue(())
         })?;
         let Some(failure) = failure else { return Ok(None) };
-        let measured = measure::measure(pool, &self.plan, &failure, Vec::new(), args.runs.unwrap_or(RUNS_DEFAULT))?;
-        let Some(test) = measured.filter(|_| !interrupt::happened()) else { return Ok(None) };
-
-        let mut text = std::fs::read_to_string(&args.file)?;
-        saved.write_test(&test, &mut text);
-        output::hint(&if saved.system.typed.parse(saved.system, &text).is_err() {
-            "the failure rate was not saved; delete the outdated `[recorded.test]` from the plan".to_owned()
-        } else if let Err(error) = save::write_atomically(&args.file, &text) {
-            format!("the failure rate was not saved: {error:#}")
-        } else {
-            format!("added the failure rate to {}", args.file.display())
-        });
-        Ok(Some(test))
+        let measured = measure::measure(pool, &self.plan, &failure, Vec::new(), runs.unwrap_or(RUNS_DEFAULT))?;
+        Ok(measured.filter(|_| !interrupt::happened()))
     }
+}
+
+/// Adds a measured test to the `file` of the `saved` plan.
+pub fn record_test(saved: &AnyPlan, test: &MeasuredTest, file: &Path) -> anyhow::Result<()> {
+    let mut text = std::fs::read_to_string(file)?;
+    saved.write_test(test, &mut text);
+    output::hint(&if saved.system.typed.parse(saved.system, &text).is_err() {
+        "the failure rate was not saved; delete the outdated `[recorded.test]` from the plan".to_owned()
+    } else if let Err(error) = save::write_atomically(file, &text) {
+        format!("the failure rate was not saved: {error:#}")
+    } else {
+        format!("added the failure rate to {}", file.display())
+    });
+    Ok(())
 }

@@ -6,11 +6,13 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
-
 use super::{shard::Shard, source::PlanSource};
 use crate::{
-    cli::{campaign::coverage::Totals, input::Refused},
+    cli::{
+        campaign::{coverage::Totals, save},
+        input::Refused,
+        overwrite::OutputKind,
+    },
     fact_shares::{FactShares, RUNS_MIN},
     verdict::Class,
 };
@@ -56,6 +58,7 @@ impl BaselineArgs {
                 let subject = if system.needs_system_file { "a system file" } else { "a campaign with --focus" };
                 return Err(Refused(format!("{subject} has no default baseline; name one with --baseline")));
             }
+            OutputKind::Baseline.check_destination("--baseline", path)?;
             return Ok(Baseline::Update(path.to_owned()));
         }
 
@@ -103,8 +106,7 @@ impl Baseline {
             let text = format!("a baseline needs {RUNS_MIN} passing runs, and the campaign has {runs}; add more seeds");
             return Err(Refused(text).into());
         }
-        std::fs::write(path, passing_run_shares(totals).to_text(system_name))
-            .with_context(|| format!("cannot write {}", path.display()))?;
+        save::write_atomically(path, &passing_run_shares(totals).to_text(system_name))?;
         Ok(Some(format!("{} now has the facts of {runs} runs", path.display())))
     }
 }

@@ -163,7 +163,7 @@ fn shrink_failure(
     failure: &CorpusFailure,
     budget: Duration,
 ) -> anyhow::Result<Result<shrink::ShrunkPlan, String>> {
-    let shrinker = Shrinker { pool: campaign.pool, deadline: Instant::now() + budget };
+    let shrinker = Shrinker { pool: campaign.pool, deadline: Instant::now() + budget, spare_time: Duration::ZERO };
     let cut = input::any_plan_file(campaign.corpus.systems, &failure.dir.join(save::CUT_PLAN_FILE)).ok();
     let Some((plan, first_result)) = find_starting_plan(&shrinker, failure, cut.as_ref())? else {
         return Ok(Err("not shrunk, because the plan no longer fails in this way".to_owned()));

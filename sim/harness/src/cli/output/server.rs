@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use super::{case::Case, github, junit};
-use crate::cli::{campaign::save, input};
+use crate::cli::{campaign::save, input, overwrite::OutputKind};
 
 /// Arguments for CI servers.
 // clap names a group after its type, so this one would clash with the `Args` of the command.
@@ -27,7 +27,7 @@ impl Args {
     /// Actions. Call it before the first run.
     pub fn server(&self) -> Result<Server, input::Refused> {
         if let Some(path) = &self.junit {
-            input::out_file("--junit", path)?;
+            OutputKind::Junit.check_destination("--junit", path)?;
         }
         Ok(Server {
             junit: self.junit.clone(),
