@@ -12,7 +12,9 @@ mod guides;
 mod old_kernels;
 mod old_known;
 mod release_0_6;
+mod release_0_7;
 mod released;
+mod released_json;
 mod servers;
 mod systems;
 

@@ -7,6 +7,7 @@ use crate::{read, reenact, released::files_of, stdout, write};
 const KERNEL_1: [&str; 3] = ["605ba12", ".", "faults-2.toml"];
 const KERNEL_2: [&str; 3] = ["57989555", "jobs", "lost-delivery.toml"];
 const KERNEL_3: [&str; 3] = ["bd0db542", "redis", "faults-7.toml"];
+const KERNEL_4: [&str; 3] = ["31da16b9", "redis", "faults-7.toml"];
 
 /// The node logs one behaviour that kernel 2 changed, and one that kernel 3 changed.
 const PROBE: &str = r#"[node.db]
@@ -70,6 +71,7 @@ fn the_saved_plans_of_each_kernel_show_their_failures() {
         (KERNEL_1, "programs-go-on/ended/"),
         (KERNEL_2, "survives/changed/data: job"),
         (KERNEL_3, "acknowledged/lost-write"),
+        (KERNEL_4, "acknowledged/lost-write"),
     ] {
         let files = files_of(release);
         // `--bisect` skips the runs that explain a failure.

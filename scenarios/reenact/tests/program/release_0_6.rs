@@ -1,5 +1,5 @@
-//! Checks that files written by release 0.6.0 are still readable. The `released` module compares that release's help
-//! and JSON output.
+//! Checks that files written by release 0.6.0 are still readable. `released` compares that release's help, and
+//! `released_json` its JSON output.
 
 use std::{path::Path, process::Command};
 
@@ -10,7 +10,7 @@ use crate::{read, reenact, released::files_of, stdout, write};
 
 const RELEASE: &str = "bd0db542";
 
-fn paths(folder: &Path, directory: &str) -> Vec<String> {
+pub fn paths(folder: &Path, directory: &str) -> Vec<String> {
     let entries = std::fs::read_dir(folder.join(directory)).expect("the directory exists").flatten();
     entries.map(|entry| format!("{directory}/{}", entry.file_name().display())).collect()
 }
@@ -49,7 +49,11 @@ fn its_known_plan_of_the_store_becomes_an_entry() {
 
 #[test]
 fn its_plan_with_stalls_shows_its_race_in_another_directory() {
-    let files = files_of(RELEASE);
+    assert_race_is_shown(RELEASE);
+}
+
+pub fn assert_race_is_shown(release: &str) {
+    let files = files_of(release);
     let folder = files.path().join("race");
     let compiled = Command::new("cc").args(["-g", "-pthread", "-o", "bank", "bank.c"]).current_dir(&folder).status();
     assert!(compiled.expect("the command `cc`").success());

@@ -8,7 +8,6 @@ use std::{
 
 use harness::plan::Vocabulary;
 use scenarios::{Store, plan::Plan};
-use serde_json::{Value, json};
 
 use crate::{read, reenact, stdout, write};
 
@@ -188,32 +187,6 @@ fn plans_with_rounds_operations_tests_and_filters_stay_readable() {
     }
 }
 
-/// The fields of an earlier JSON value that a later one lacks.
-pub fn missing_fields(before: &Value, now: &Value) -> Vec<String> {
-    let lacks = |(name, value): (&String, &Value)| match now.get(name) {
-        Some(own) => missing_fields(value, own).iter().map(|inner| format!("{name}.{inner}")).collect(),
-        None => vec![name.clone()],
-    };
-    match before {
-        Value::Object(fields) => fields.iter().flat_map(lacks).collect(),
-        Value::Array(items) => items.iter().take(1).flat_map(|first| missing_fields(first, &now[0])).collect(),
-        _ => Vec::new(),
-    }
-}
-
-#[test]
-fn the_list_of_a_corpus_keeps_its_fields() {
-    ["d6043f4", "377f2845", "57989555", "bd0db542"].into_iter().for_each(compare_lists);
-}
-
-fn compare_lists(commit: &str) {
-    let folder = files_of(commit);
-    let now = stdout(&reenact(&folder.path().join("redis"), &["corpus", "list", "--corpus", "corpus", "--json"]), 0);
-    let [before, now] = [read(folder.path(), "corpus-list.json"), now].map(|text| text.parse().expect("it is JSON"));
-    assert_eq!(missing_fields(&before, &now), Vec::<String>::new());
-    assert!(missing_fields(&before, &json!({ "campaign": {} })).contains(&"campaign.seeds".to_owned()));
-}
-
 /// The options in a help, each with its default, and the exit statuses.
 fn guarantees(help: &str) -> BTreeSet<String> {
     let of_line = |line: &str| {
@@ -229,7 +202,7 @@ fn guarantees(help: &str) -> BTreeSet<String> {
 
 #[test]
 fn commands_keep_their_options_defaults_and_statuses() {
-    ["d6043f4", "377f2845", "57989555", "bd0db542"].into_iter().for_each(compare_helps);
+    ["d6043f4", "377f2845", "57989555", "bd0db542", "31da16b9"].into_iter().for_each(compare_helps);
 }
 
 fn compare_helps(commit: &str) {
