@@ -14,6 +14,7 @@ fn only_the_first_run_of_a_known_failure_is_repeated() {
         assert_contains(&script.read("o/faults-4.txt"), &["a write is lost"]);
         let json: Value = output.parse().expect("JSON");
         assert_eq!([0, 2].map(|run| &json["known"][run]["page"]), ["o/faults-2.html"; 2]);
+        assert!(json["known"][2]["suspects"].is_array());
         output
     });
     assert_eq!(outputs[0], outputs[1]);

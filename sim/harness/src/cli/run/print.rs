@@ -336,7 +336,7 @@ fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
 }
 
 /// Returns the `--json` objects for failed runs. A run that was not repeated has no HTML report, so it names that of
-/// the first run with its fingerprint.
+/// the first run with its fingerprint. It has no suspects either, but scripts expect an array.
 fn failed_runs_as_json(runs: &[&FailedRun]) -> Vec<serde_json::Value> {
     let mut first_pages = BTreeMap::new();
     for FailedRun { done, files, .. } in runs.iter().copied() {
@@ -350,6 +350,9 @@ fn failed_runs_as_json(runs: &[&FailedRun]) -> Vec<serde_json::Value> {
         let mut object = failed_run_as_json(run);
         if run.done.is_second_run_skipped && object["page"].is_null() {
             object["page"] = json!(first_pages.get(&run.done.result.verdict.fingerprint));
+        }
+        if run.done.is_second_run_skipped && object["suspects"].is_null() {
+            object["suspects"] = json!([]);
         }
         objects.push(object);
     }
