@@ -92,7 +92,8 @@ fn test_jobs(root: &Path, steps: &[&Step], affected: &Affected) -> anyhow::Resul
     let test_steps = steps.iter().filter(|step| matches!(step.work, Work::Tests { .. }));
     let test_steps: Vec<Name> = test_steps.map(|step| step.name).collect();
     let is_wanted = |package: &str, target: &Target| {
-        affected.includes_tests(package, target) && test_steps.iter().any(|step| tests::may_contain(target, *step))
+        affected.includes_tests(package, target)
+            && test_steps.iter().any(|step| tests::may_contain(package, target, *step))
     };
     let mut tests = suite::build(root, &Metadata::read(root)?, is_wanted)?;
     tests.sort_by_key(tests::queue_position);

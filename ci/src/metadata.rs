@@ -7,6 +7,9 @@ use serde::Deserialize;
 
 use crate::cargo;
 
+/// The cargo option that selects the library of each selected crate.
+pub const LIBRARY: &str = "--lib";
+
 #[derive(Deserialize)]
 pub struct Metadata {
     pub packages: Vec<Package>,
@@ -68,11 +71,16 @@ impl Target {
         self.kind == ["test"] && self.required_features.is_empty()
     }
 
+    /// Whether it is a tested library or binary, rather than an integration test or an example.
+    pub fn has_unit_tests(&self) -> bool {
+        self.is_tested() && self.kind != ["test"] && self.kind != ["example"]
+    }
+
     /// The cargo option that selects it.
     pub fn option(&self) -> String {
         match self.kind.first().map(String::as_str) {
             Some(kind @ ("test" | "bin" | "example")) => format!("--{kind}={}", self.name),
-            _ => "--lib".to_owned(),
+            _ => LIBRARY.to_owned(),
         }
     }
 }

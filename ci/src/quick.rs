@@ -1,9 +1,13 @@
 //! Lists the tests that the README's test command runs. CI runs all the others.
 //!
 //! Together they show that each checker detects a broken system, and that each command works once. To keep the command
-//! quick, add a test here only if it is the first one for a checker or a command.
+//! quick, add a test here only if it is the first one for a checker or a command. The command also runs the unit tests
+//! that compile cheaply.
 
 use crate::suite::Test;
+
+/// The crates whose unit tests only CI runs. Each takes about as long to compile as the unit tests of all others.
+pub const LARGE_CRATES: [&str; 4] = ["harness", "installed", "node", "scenarios"];
 
 /// The test programs that run as a whole.
 pub const PROGRAMS: [&str; 9] = [

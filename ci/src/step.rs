@@ -178,7 +178,7 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         name: Name::Tests,
-        property: "each checker notices a broken system, and each command works once",
+        property: "each checker notices a broken system, each command works once, and small crates pass unit tests",
         tier: Tier::Quick,
         work: Work::Tests { lock: None },
         requires: &[Name::Build, Name::BuildTests],

@@ -1,6 +1,7 @@
 //! Builds the test binaries of the workspace, and lists their tests, so that each test can run as a job of its own.
 
 use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use serde::Deserialize;
 
-use crate::metadata::{Metadata, Target};
+use crate::metadata::{LIBRARY, Metadata, Target};
 use crate::{program, test, timeout};
 
 /// The only variables that tests inherit, so that a shell or a CI server cannot change a result. A final `*` matches
@@ -33,6 +34,14 @@ fn is_inherited(name: &str) -> bool {
     })
 }
 
+/// Moves the directories of version managers such as pyenv to the end of a `PATH`. Their shims are shell scripts that
+/// start dozens of processes, which triples the cost of a simulated Python test.
+fn with_shims_last(path: &OsStr) -> OsString {
+    let mut directories: Vec<PathBuf> = std::env::split_paths(path).collect();
+    directories.sort_by_key(|directory| directory.ends_with("shims"));
+    std::env::join_paths(directories).expect("the directories come from a `PATH`")
+}
+
 /// A compiled test binary.
 #[derive(Debug, Default)]
 pub struct Binary {
@@ -40,6 +49,7 @@ pub struct Binary {
     /// The name of the cargo target, such as `verdicts`.
     pub target: String,
     pub is_integration_test: bool,
+    pub has_unit_tests: bool,
     path: PathBuf,
     package_directory: PathBuf,
 }
@@ -58,6 +68,7 @@ impl Test {
         let mut command = timeout::command(limit, &self.binary.path);
         command.env_clear().env("REENACT_COMPOSE", root.join("target/tools/bin/docker-compose"));
         command.envs(std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited)));
+        command.envs(std::env::var_os("PATH").map(|path| ("PATH", with_shims_last(&path))));
         command.args(["--exact", &self.name]).args(self.is_ignored.then_some("--ignored"));
         command.current_dir(&self.binary.package_directory).env("CARGO_MANIFEST_DIR", &self.binary.package_directory);
         command.env(test::TESTED, root.join(program::PATH));
@@ -70,6 +81,13 @@ impl Test {
         let binary = Binary { target: target.to_owned(), is_integration_test: true, ..Binary::default() };
         Self { binary: Rc::new(binary), name: name.to_owned(), is_ignored }
     }
+
+    /// Makes a unit test of a crate, for the tests of this crate.
+    #[cfg(test)]
+    pub fn unit_example(package: &str, is_ignored: bool) -> Self {
+        let binary = Binary { package: package.to_owned(), has_unit_tests: true, ..Binary::default() };
+        Self { binary: Rc::new(binary), name: "tests::a_rule".to_owned(), is_ignored }
+    }
 }
 
 impl fmt::Display for Test {
@@ -80,16 +98,36 @@ impl fmt::Display for Test {
 
 /// Builds the test binaries that `is_wanted` accepts, given a crate's name and a target. Returns all their tests.
 pub fn build(root: &Path, metadata: &Metadata, is_wanted: impl Fn(&str, &Target) -> bool) -> anyhow::Result<Vec<Test>> {
-    let mut options = BTreeSet::new();
+    let mut named_targets = BTreeSet::new();
+    let mut libraries = BTreeSet::new();
     for package in metadata.default_members() {
         let targets = package.targets.iter().filter(|target| target.is_tested() || target.is_integration_test());
-        options.extend(targets.filter(|target| is_wanted(&package.name, target)).map(Target::option));
+        for target in targets.filter(|target| is_wanted(&package.name, target)) {
+            match target.option().as_str() {
+                LIBRARY => libraries.insert(format!("--package={}", package.name)),
+                option => named_targets.insert(option.to_owned()),
+            };
+        }
+    }
+    // `--lib` cannot name a library, so it needs a command that selects only the wanted crates.
+    if !libraries.is_empty() {
+        libraries.extend(["--package=reenact".to_owned(), LIBRARY.to_owned()]);
     }
     let mut tests = Vec::new();
-    if options.is_empty() {
-        return Ok(tests);
+    for options in [named_targets, libraries].iter().filter(|options| !options.is_empty()) {
+        tests.extend(build_selection(root, metadata, options, &is_wanted)?);
     }
-    // Without `-p`, cargo chooses the features of `cargo reenact`, and reuses its libraries.
+    Ok(tests)
+}
+
+/// `options` must select no crate, or also `reenact`. Then cargo reuses the libraries of `cargo reenact`.
+fn build_selection(
+    root: &Path,
+    metadata: &Metadata,
+    options: &BTreeSet<String>,
+    is_wanted: impl Fn(&str, &Target) -> bool,
+) -> anyhow::Result<Vec<Test>> {
+    let mut tests = Vec::new();
     let mut cargo = test::command(root);
     cargo.args(["--no-run", "--message-format=json-render-diagnostics"]).args(options);
     let output = cargo.stderr(Stdio::inherit()).output().context("start `cargo test`")?;
@@ -108,6 +146,7 @@ pub fn build(root: &Path, metadata: &Metadata, is_wanted: impl Fn(&str, &Target)
         tests.extend(list(Binary {
             package: package.name.clone(),
             is_integration_test: target.is_integration_test(),
+            has_unit_tests: target.has_unit_tests(),
             target: target.name,
             path,
             package_directory: package.directory().to_owned(),
@@ -169,6 +208,12 @@ mod tests {
         assert_eq!(command.get_args().take(2).collect::<Vec<_>>(), ["supervise", "7"]);
         // `Command` has no stable getter for `env_clear`.
         assert!(format!("{command:?}").contains("env -i "), "{command:?}");
-        assert!(command.get_envs().any(|(name, value)| name == "PATH" && value == std::env::var_os(name).as_deref()));
+        assert!(command.get_envs().any(|(name, value)| name == "PATH" && value.is_some()));
+    }
+
+    #[test]
+    fn the_programs_of_the_host_come_before_shims() {
+        let path = with_shims_last("/home/ann/.pyenv/shims:/usr/local/bin:/usr/bin".as_ref());
+        assert_eq!(path, "/usr/local/bin:/usr/bin:/home/ann/.pyenv/shims");
     }
 }

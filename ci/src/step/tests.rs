@@ -34,14 +34,20 @@ pub fn step_of(test: &Test, night: &[String]) -> Option<Name> {
         (_, true) => Name::SlowTests,
         (_, false) if quick::PROGRAMS.contains(&binary) => Name::Tests,
         (quick::VERDICTS, false) if quick::OF_VERDICTS.contains(&test.name.as_str()) => Name::Tests,
+        (_, false) if test.binary.has_unit_tests && !is_large(&test.binary.package) => Name::Tests,
         (_, false) => Name::MoreTests,
     })
 }
 
+fn is_large(package: &str) -> bool {
+    quick::LARGE_CRATES.contains(&package)
+}
+
 /// Whether a binary can contain tests of a step. A check compiles only the binaries that its steps need.
-pub fn may_contain(target: &Target, step: Name) -> bool {
+pub fn may_contain(package: &str, target: &Target, step: Name) -> bool {
     let is_one_of = |binaries: &[&str]| target.is_integration_test() && binaries.contains(&target.name.as_str());
     match step {
+        Name::Tests if target.has_unit_tests() => !is_large(package),
         Name::Tests => is_one_of(&quick::PROGRAMS) || is_one_of(&[quick::VERDICTS]),
         Name::Outside | Name::NewestCrates => is_one_of(&[OUTSIDE]),
         Name::ProductionSystem => is_one_of(&["systems"]),
@@ -83,6 +89,15 @@ mod assignment {
             ("hosts", "findings::nightly_all", true, None),
         ] {
             assert_eq!(step_of(&Test::example(binary, name, is_ignored), &night), step, "{binary} {name}");
+        }
+    }
+
+    #[test]
+    fn the_test_command_runs_the_unit_tests_of_small_crates() {
+        for (package, is_ignored, step) in
+            [("shim", false, Name::Tests), ("shim", true, Name::SlowTests), ("installed", false, Name::MoreTests)]
+        {
+            assert_eq!(step_of(&Test::unit_example(package, is_ignored), &[]), Some(step), "{package}");
         }
     }
 }
