@@ -125,6 +125,18 @@ jobs:
         with: { cache: runtimes, micromamba: true }
       - run: ci/jobs/runtimes 10
 
+  # It includes the extra builds and the guides that test.yml may skip.
+  all-steps:
+    runs-on: ubuntu-latest
+    timeout-minutes: 100
+    container: *debian
+    steps:
+      - uses: actions/checkout@v5
+        with: { fetch-depth: 0 }
+      - uses: ./.github/actions/prepare
+        with: { cache: all-steps, micromamba: true }
+      - run: SKIP_NOTHING=1 ci/jobs/test 90
+
   # If this job is green, the compiler in .github/actions/prepare can rise.
   newest-compiler:
     runs-on: ubuntu-latest
@@ -135,7 +147,7 @@ jobs:
         with: { fetch-depth: 0 }
       - uses: ./.github/actions/prepare
         with: { cache: newest-compiler, compiler: stable, micromamba: true }
-      - run: ci/jobs/test 90
+      - run: SKIP_NOTHING=1 ci/jobs/test 90
 
   known-bugs:
     runs-on: ubuntu-latest

@@ -14,6 +14,7 @@ use crate::metadata::{Metadata, Target};
 use crate::queue::{self, Finished, Job};
 use crate::step::{self, Name, Step, Tier, Work, tests};
 use crate::summary::{self, Report};
+use crate::unchanged::Unchanged;
 use crate::{night, program, quick, suite, timeout};
 
 /// Identifies a job in the queue.
@@ -22,8 +23,9 @@ enum Label {
     Test { step: Name, name: String },
 }
 
-/// Runs the steps, prints a summary, and returns whether all passed. Only the tests that `affected` names run.
-pub fn run(root: &Path, selected: &[Name], affected: &Affected) -> anyhow::Result<bool> {
+/// Runs the steps, prints a summary, and returns whether all passed. Only the tests that `affected` names run,
+/// except for the `unchanged` ones.
+pub fn run(root: &Path, selected: &[Name], affected: &Affected, unchanged: &Unchanged) -> anyhow::Result<bool> {
     let stopwatch = Stopwatch::start();
     let steps = step::with_requirements(selected);
     let is_first_build = !root.join(program::PATH).exists();
@@ -46,7 +48,7 @@ pub fn run(root: &Path, selected: &[Name], affected: &Affected) -> anyhow::Resul
     if steps.iter().any(|step| step.name == Name::BuildTests) {
         println!("== {}", step::named(Name::BuildTests));
         let stopwatch = Stopwatch::start();
-        let test_jobs = timeout::within(timeout::BUILD, || test_jobs(root, &steps, affected));
+        let test_jobs = timeout::within(timeout::BUILD, || test_jobs(root, &steps, affected, unchanged));
         report.add_step(Name::BuildTests, Count::one(test_jobs.is_ok()), stopwatch.stop());
         match test_jobs {
             Ok(test_jobs) => jobs.extend(test_jobs),
@@ -88,7 +90,12 @@ fn step_job(name: Name, lock: Option<&'static str>) -> Job<Label> {
 }
 
 /// Builds the test binaries, and returns one job for each test of the steps.
-fn test_jobs(root: &Path, steps: &[&Step], affected: &Affected) -> anyhow::Result<Vec<Job<Label>>> {
+fn test_jobs(
+    root: &Path,
+    steps: &[&Step],
+    affected: &Affected,
+    unchanged: &Unchanged,
+) -> anyhow::Result<Vec<Job<Label>>> {
     let test_steps = steps.iter().filter(|step| matches!(step.work, Work::Tests { .. }));
     let test_steps: Vec<Name> = test_steps.map(|step| step.name).collect();
     let is_wanted = |package: &str, target: &Target| {
@@ -96,6 +103,7 @@ fn test_jobs(root: &Path, steps: &[&Step], affected: &Affected) -> anyhow::Resul
             && test_steps.iter().any(|step| tests::may_contain(package, target, *step))
     };
     let mut tests = suite::build(root, &Metadata::read(root)?, is_wanted)?;
+    tests.retain(|test| !unchanged.contains_test(test));
     tests.sort_by_key(tests::queue_position);
     if test_steps.contains(&Name::Tests) {
         quick::check_names(&tests)?;

@@ -7,6 +7,7 @@
 //! | `step` | the table of steps |
 //! | `check` | runs the selected steps |
 //! | `changed` | selects the steps and tests that a diff can affect |
+//! | `unchanged` | finds the extra builds and costly guides that CI skips |
 //! | `queue` | runs jobs in parallel |
 //! | `timeout` | kills a job that hangs |
 //! | `suite` | builds the test binaries, and lists their tests |
@@ -55,6 +56,7 @@ mod summary;
 mod test;
 mod timeout;
 mod tokens;
+mod unchanged;
 mod version;
 mod workspace;
 
@@ -67,6 +69,7 @@ use clap::{Parser, Subcommand};
 
 use crate::changed::Affected;
 use crate::step::{Step, Tier};
+use crate::unchanged::Unchanged;
 
 /// Cargo may replace this program's file during a check, but the link in /proc stays valid.
 const OWN_PROGRAM: &str = "/proc/self/exe";
@@ -93,6 +96,9 @@ enum Command {
         #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "@{upstream}")]
         #[arg(conflicts_with_all = ["slow", "night"])]
         changed: Option<String>,
+        /// Skips the extra builds and the costly guides whose own sources are as in the last release
+        #[arg(long)]
+        skip_unchanged: bool,
         /// Runs only these steps, and the builds that they need
         #[arg(long, value_delimiter = ',', value_name = "STEP")]
         only: Vec<step::Name>,
@@ -128,7 +134,9 @@ fn main() -> anyhow::Result<ExitCode> {
             step::print_list();
             true
         }
-        Command::Check { slow, night, changed, only, except, .. } => {
+        Command::Check { slow, night, changed, skip_unchanged, only, mut except, .. } => {
+            let unchanged = if skip_unchanged { Unchanged::since_release(root) } else { Unchanged::default() };
+            except.extend(&unchanged.steps);
             let (tiers, affected) = match &changed {
                 Some(base) => (&[Tier::Quick, Tier::Slow][..], Affected::since(root, base)?),
                 None if slow => (&[Tier::Slow][..], Affected::Everything),
@@ -139,7 +147,7 @@ fn main() -> anyhow::Result<ExitCode> {
                 |step: &Step| if only.is_empty() { tiers.contains(&step.tier) } else { only.contains(&step.name) };
             let steps = step::STEPS.iter().filter(|step| is_named(step) && !except.contains(&step.name));
             let selected: Vec<_> = steps.filter(|step| affected.includes_step(step)).map(|step| step.name).collect();
-            check::run(root, &selected, &affected)?
+            check::run(root, &selected, &affected, &unchanged)?
         }
         Command::Step { name } => check::run_queued_step(root, name)?,
         Command::Supervise { limit_seconds, program, arguments } => {
