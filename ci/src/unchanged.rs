@@ -16,7 +16,7 @@ use crate::suite::Test;
 use crate::version;
 
 /// Steps with a build of their own, and the pathspecs of their sources.
-const BUILDS: [(&[Name], &[&str]); 3] = [
+const BUILDS: [(&[Name], &[&str]); 4] = [
     (
         &[Name::Production, Name::ProductionTests, Name::ProductionSystem],
         &["node", "failpoints", "sim/env", "sim/events", "scenarios/src", "scenarios/installed/systems/store*"],
@@ -36,6 +36,7 @@ const BUILDS: [(&[Name], &[&str]); 3] = [
             "scenarios/reenact/src",
         ],
     ),
+    (&[Name::Libraries], &["scenarios/storage"]),
     (&[Name::Tools], &["ci/interface/src", "ci/interface/Cargo.toml", "ci/mutator"]),
 ];
 
@@ -54,7 +55,7 @@ const BUILD_SETTINGS: [&str; 7] = [
 const RELEASE_LINES: &str = "^const RELEASES?:";
 
 /// The tests of [`GUIDE_RUNNER`] that take over ten CPU seconds, and their pages. The other guides always run, and so
-/// do the README and the tutorial, whatever they cost.
+/// does the README.
 const GUIDES: &[(&str, &[&str])] = &[
     ("the_guide_for_bug_reports_prints_what_it_shows", &["docs/reproduce.md"]),
     ("a_cargo_project_keeps_its_failure_as_a_test", &["docs/cargo.md"]),
@@ -63,6 +64,9 @@ const GUIDES: &[(&str, &[&str])] = &[
     ("the_guide_for_clusters_prints_what_it_shows", &["docs/clusters.md", "docs/known-failures.md"]),
     ("the_guide_for_compose_files_prints_what_it_shows", &["docs/compose.md"]),
     ("the_guide_for_operations_prints_what_it_shows", &["docs/operator.md"]),
+    ("the_guide_for_states_prints_what_it_shows", &["docs/state.md"]),
+    ("the_guide_for_the_store_prints_what_it_shows", &["docs/store.md"]),
+    ("the_tutorial_goes_from_init_to_a_confirmed_fix", &["docs/tutorial.md"]),
     ("the_shop_goes_from_its_failure_to_a_confirmed_fix", &["docs/fixes.md"]),
 ];
 
