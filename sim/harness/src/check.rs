@@ -344,6 +344,22 @@ impl<S: System> Checks<S> {
         &self.failures
     }
 
+    /// Shows one event to a new instance of the checker `name`, unless that checker is disabled.
+    pub(crate) fn check_alone(&self, name: &str, event: &Event<S>) -> Option<(Violation, Vec<ReportedFailure>)> {
+        let spec = self.checks.iter().find(|running| running.spec.name == name)?.spec;
+        let mut check = (spec.make)();
+        let violation = fill_in_origin(*check.on(event, &self.context).err()?, spec, Some(event));
+        let machine = self.nodes.get(usize::from(event.node)).cloned();
+        let failures = check.failures(ReportedFailure::from_violation(&violation, machine), Some(event));
+        Some((violation, failures))
+    }
+
+    /// Puts failures before or after those that the checkers have reported.
+    pub(crate) fn add_failures(&mut self, failures: Vec<ReportedFailure>, are_first: bool) {
+        let index = if are_first { 0 } else { self.failures.len() };
+        self.failures.splice(index..index, failures);
+    }
+
     /// Returns the statistics of each checker.
     pub fn tallies(&self) -> Vec<Tally> {
         let tally = |running: &RunningCheck<S>| Tally {

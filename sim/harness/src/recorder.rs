@@ -15,6 +15,7 @@
 //! | `recent_events` | the last few events, for failure messages |
 //! | `timeline` | the short timeline that the terminal shows for a failure |
 //! | `full_timeline` | the unabridged timeline |
+//! | `withheld` | adds the failures that a system reports only at the end |
 //! | [`halt`] | halts a run for a debugger |
 
 pub mod coverage;
@@ -25,6 +26,8 @@ mod recent_events;
 mod steps;
 pub(crate) mod timeline;
 mod waiting;
+#[doc(hidden)]
+pub mod withheld;
 
 use std::{
     collections::BTreeMap,

@@ -33,8 +33,8 @@ pub struct RunResult {
     /// A pass, or the first failure and its position in the trace. Use `set_verdict` to change it, so that `failures`
     /// stays consistent.
     pub verdict: Verdict,
-    /// The run's failures as structured data. The first one matches the verdict, and any others were found at the same
-    /// event.
+    /// The run's failures as structured data. The first one matches the verdict. The others were found at the same
+    /// event, or did not end the run.
     #[serde(default)]
     pub failures: Vec<ReportedFailure>,
     /// Counters for what the run did and checked.
@@ -166,6 +166,18 @@ impl RunResult {
     pub fn set_verdict(&mut self, verdict: Verdict) {
         self.failures = ReportedFailure::from_verdict(&verdict).into_iter().collect();
         self.verdict = verdict;
+    }
+
+    /// Makes the failure at `index` the first one, and so the verdict. The position in the trace stays.
+    #[doc(hidden)]
+    pub fn lead_with(&mut self, index: usize) {
+        self.failures[..=index].rotate_right(1);
+        let ReportedFailure { class, check, fingerprint, message, .. } = self.failures[0].clone();
+        let headline = fingerprint.split_once('/').map_or("", |(_, rest)| rest).replacen('/', ": ", 1);
+        let detail = format!("{headline}: {message}");
+        self.verdict = Verdict { class, check, fingerprint, detail, ..self.verdict.clone() };
+        // The story is about the former verdict.
+        self.story = None;
     }
 
     /// Appends a semicolon and `clause` to the verdict's detail and to the first failure's message.

@@ -18,7 +18,9 @@ use functions::stack::{self, Code, Registers};
 
 use crate::{
     breakpoints::{is_code_under_test, is_runtime_library},
-    isolate, root,
+    isolate,
+    kernel::crash_handlers::OpenHandler,
+    root,
 };
 
 /// The most stack frames to unwind. A stack that overflowed has far more.
@@ -51,6 +53,30 @@ pub struct CodeMapping {
     pub path: PathBuf,
     /// The path below `/proc/PID` through which the harness can open the file.
     pub real_path: PathBuf,
+}
+
+/// Whether a thread is still inside a signal handler that it entered.
+pub enum HandlerOnStack {
+    Yes,
+    No,
+    /// The signal frame is intact, but the code below it has no unwind tables.
+    Unknown,
+}
+
+/// The state of a thread in one of its stack frames.
+#[derive(Clone, Copy)]
+struct Position {
+    registers: Registers,
+    /// Whether `rip` points at an instruction that was interrupted, rather than being a return address.
+    is_interrupted: bool,
+}
+
+impl Position {
+    fn code_address(&self) -> u64 {
+        let [rip, ..] = self.registers;
+        // A return address points past its call, which may be the last instruction of the function.
+        if self.is_interrupted { rip } else { rip.wrapping_sub(1) }
+    }
 }
 
 /// A stack frame, identified by the position of its current instruction in a mapped file.
@@ -105,18 +131,8 @@ pub fn frame_names(pid: u32, registers: Registers) -> Option<Vec<String>> {
 
 /// Returns the function names on the stack of a thread that is blocked in a system call, innermost first, as
 /// [`frame_names`] does. Returns `None` if the process cannot be inspected.
-pub fn blocked_frame_names(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String>> {
-    // If the shim has patched the call into a jump, the thread resumes in a stub outside the program's code. The stub
-    // ends with `cmp rax, imm32` and a `jmp rel32` back into the program, so unwinding starts at that jump's target.
-    let mut code = [0; 11];
-    InspectedProcess::open(pid)?.memory.read_exact_at(&mut code, rip).ok()?;
-    let rip = match code {
-        [0x48, 0x3d, _, _, _, _, 0xe9, distance @ ..] => {
-            (rip + code.len() as u64).wrapping_add_signed(i32::from_le_bytes(distance).into())
-        }
-        _ => rip,
-    };
-    frame_names(pid, [rip, rsp, rbp])
+pub fn blocked_frame_names(pid: u32, registers: Registers) -> Option<Vec<String>> {
+    frame_names(pid, InspectedProcess::open(pid)?.outside_stub(registers))
 }
 
 impl InspectedProcess {
@@ -131,45 +147,67 @@ impl InspectedProcess {
         Some(Self { program, mappings, memory })
     }
 
-    /// Walks up the stack from `registers`, and returns the frames, innermost first. Frames that belong to signal
-    /// handlers are left out, so the first frame is the one that the signal interrupted.
-    fn unwind(&self, mut registers: Registers) -> Vec<Frame<'_>> {
-        let read_word = |address| {
-            let mut word = [0; WORD_BYTES as usize];
-            self.memory.read_exact_at(&mut word, address).ok()?;
-            Some(u64::from_le_bytes(word))
-        };
+    /// Looks for a signal handler on the stack of a thread that is in a system call with these registers.
+    pub fn find_handler(&self, registers: Registers, handler: &OpenHandler) -> HandlerOnStack {
+        let mut last_rsp = 0;
+        for Position { registers: [rip, rsp, _], .. } in self.positions(self.outside_stub(registers)) {
+            if rip == handler.restorer && rsp == handler.frame + WORD_BYTES {
+                return HandlerOnStack::Yes;
+            }
+            last_rsp = rsp;
+        }
+        let is_intact = handler.encloses(last_rsp) && self.read_word(handler.frame) == Some(handler.restorer);
+        if is_intact { HandlerOnStack::Unknown } else { HandlerOnStack::No }
+    }
 
+    /// If the shim has patched a system call into a jump, the thread resumes in a stub outside the program's code. The
+    /// stub ends with `cmp rax, imm32` and a `jmp rel32` back into the program, so unwinding starts at that target.
+    fn outside_stub(&self, [rip, rsp, rbp]: Registers) -> Registers {
+        let mut code = [0; 11];
+        match self.memory.read_exact_at(&mut code, rip).map(|()| code) {
+            Ok([0x48, 0x3d, _, _, _, _, 0xe9, distance @ ..]) => {
+                [(rip + code.len() as u64).wrapping_add_signed(i32::from_le_bytes(distance).into()), rsp, rbp]
+            }
+            _ => [rip, rsp, rbp],
+        }
+    }
+
+    /// Returns the frames of a stack, innermost first. Frames that belong to signal handlers are left out, so the first
+    /// frame is the one that the signal interrupted.
+    fn unwind(&self, registers: Registers) -> Vec<Frame<'_>> {
         let mut frames = Vec::new();
-        // Whether `rip` points at an instruction that was interrupted, rather than being a return address.
-        let mut is_interrupted = true;
-        for _ in 0..FRAMES_MAX {
-            let [rip, rsp, rbp] = registers;
-            // A return address points past its call, which may be the last instruction of the function.
-            let address = if is_interrupted { rip } else { rip.wrapping_sub(1) };
-            let Some(Frame { mapping, offset }) = self.frame_at(address) else {
-                // After a call through a bad pointer, the return address is still on top of the stack.
-                if let Some(return_address) = read_word(rsp)
-                    && is_interrupted
-                {
-                    registers = [return_address, rsp + WORD_BYTES, rbp];
-                    is_interrupted = false;
-                    continue;
-                }
-                break;
-            };
-            frames.push(Frame { mapping, offset });
-
-            let find_caller = |file: &[u8]| stack::caller(file, offset, registers, &read_word);
-            let Ok(Some(caller)) = isolate::with_mapped_path(&mapping.real_path, find_caller) else { break };
-            registers = caller.registers;
-            is_interrupted = caller.is_interrupted;
-            if is_interrupted {
-                // The frames so far belong to a signal handler.
+        for position in self.positions(registers) {
+            if position.is_interrupted {
                 frames.clear();
             }
+            frames.extend(self.frame_at(position.code_address()));
         }
         frames
+    }
+
+    /// Walks up the stack from `registers`.
+    fn positions(&self, registers: Registers) -> impl Iterator<Item = Position> {
+        let innermost = Position { registers, is_interrupted: true };
+        std::iter::successors(Some(innermost), |position| self.caller(position)).take(FRAMES_MAX)
+    }
+
+    fn caller(&self, position: &Position) -> Option<Position> {
+        let Some(Frame { mapping, offset }) = self.frame_at(position.code_address()) else {
+            // After a call through a bad pointer, the return address is still on top of the stack.
+            let [_, rsp, rbp] = position.registers;
+            let return_address = self.read_word(rsp).filter(|_| position.is_interrupted)?;
+            return Some(Position { registers: [return_address, rsp + WORD_BYTES, rbp], is_interrupted: false });
+        };
+        let read_word = |address| self.read_word(address);
+        let find_caller = |file: &[u8]| stack::caller(file, offset, position.registers, &read_word);
+        let caller = isolate::with_mapped_path(&mapping.real_path, find_caller).ok()??;
+        Some(Position { registers: caller.registers, is_interrupted: caller.is_interrupted })
+    }
+
+    fn read_word(&self, address: u64) -> Option<u64> {
+        let mut word = [0; WORD_BYTES as usize];
+        self.memory.read_exact_at(&mut word, address).ok()?;
+        Some(u64::from_le_bytes(word))
     }
 
     /// Finds the file and the offset of a code address. Returns `None` if no code file is mapped there.

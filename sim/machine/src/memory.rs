@@ -11,6 +11,7 @@
 
 #![allow(unsafe_code, reason = "other processes use the same memory")]
 
+mod crash_handlers;
 mod requests;
 mod turn;
 
@@ -65,6 +66,7 @@ pub struct Memory {
     mapped_files: MappedFiles,
     /// The stack traces of crashed processes, until [`Memory::take_stack`] collects them.
     crash_stacks: crash::Stacks,
+    caught_crashes: Vec<crash_handlers::CaughtCrash>,
     stall_point_finder: StallPointFinder,
     /// The CPU time without a system call after which [`Memory::wait`] gives up on a thread.
     pub(crate) stuck_cpu_time: std::time::Duration,
@@ -87,6 +89,7 @@ impl Memory {
             breakpoint_selector: BreakpointSelector::default(),
             mapped_files: MappedFiles::default(),
             crash_stacks: crash::Stacks::new(),
+            caught_crashes: Vec::new(),
             stall_point_finder: StallPointFinder::default(),
             stuck_cpu_time: crate::watchdog::STUCK_CPU_TIME,
         })

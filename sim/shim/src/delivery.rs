@@ -258,6 +258,10 @@ pub fn die(task: &mut Task, signal: u32) -> ! {
     const SIGNAL_STATUS_BASE: u32 = 128;
 
     maps::record_changes(task);
+    if !is_crash(signal) {
+        let process = task.schedule().process();
+        crash_handlers::check_process(task, process);
+    }
     if task.kernel.settings.cluster {
         record_death(task, signal);
     }
@@ -292,12 +296,15 @@ fn record_death(task: &mut Task, signal: u32) {
 /// Asks the harness for the name of the function in which this process crashed, and copies it into `buffer`. The result
 /// is empty if the name is unknown, or if `signal` is neither a fault nor `SIGABRT`.
 fn crashed_function<'a>(task: &mut Task, signal: u32, buffer: &'a mut [u8; FUNCTION_NAME_BYTES]) -> &'a [u8] {
-    let is_crash = bit(signal) & (FAULT_SIGNALS | bit(SIGABRT)) != 0;
-    if !is_crash {
+    if !is_crash(signal) {
         return &[];
     }
     let Some(Registers { rip, rsp, rbp, .. }) = task.registers() else { return &[] };
     task.crash.registers = [rip as u64, rsp as u64, rbp as u64];
     turn::ask_harness(task, NAMES_CRASH);
     task.crash.copy_function_name(buffer)
+}
+
+fn is_crash(signal: u32) -> bool {
+    bit(signal) & (FAULT_SIGNALS | bit(SIGABRT)) != 0
 }

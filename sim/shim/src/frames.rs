@@ -178,6 +178,7 @@ fn push_frame(task: &mut Task, action: &Sigaction, info: &Siginfo, blocked: u64)
     if copy_bytes(fpstate, fpstate_copy).and_then(|()| frame.store(Frame { pretcode, uc, info: *info })).is_err() {
         delivery::die(task, SIGSEGV);
     }
+    crash_handlers::enter(task, info, frame_address, pretcode);
     (frame, (switches_stack || is_on_alternate).then_some(alternate))
 }
 
@@ -355,6 +356,7 @@ fn restore_from_frame(task: &mut Task, frame: Ptr<Frame>) -> Context {
 pub fn sigreturn(task: &mut Task) {
     // The handler popped its return address, which is the first word of the frame.
     let frame_address = task.context().registers.rsp - 8;
+    crash_handlers::leave(task, frame_address);
     if let Some(handler) = nested_handlers(task).find(|handler| handler.frame_address == frame_address) {
         // SAFETY: the interrupted call is suspended in `enter_handler`, and the current task is never used again.
         unsafe { leave_handler(handler.shim_stack_pointer) };

@@ -56,6 +56,7 @@
 //! | `used` | the host files that programs opened or executed |
 //! | `lookups` | the host paths that programs looked up, for the run cache |
 //! | `crash` | asks the harness for the function in which a process crashed |
+//! | `crash_handlers` | the handlers of crash signals that have not returned |
 //! | `costs` | counts the calls and the disk I/O of each machine |
 //! | `full` | the capacities of the fixed-size tables |
 //! | `version` | the fixes that each kernel version includes |
@@ -73,6 +74,7 @@ pub mod costs;
 #[doc(hidden)]
 pub mod counter;
 pub mod crash;
+pub mod crash_handlers;
 pub mod delays;
 #[doc(hidden)]
 pub mod extents;

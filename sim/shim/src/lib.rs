@@ -49,6 +49,7 @@
 //! | **Scheduling** | |
 //! | `turn` | passes the turn from thread to thread |
 //! | `waits` | blocks a call in simulated time |
+//! | `crash_handlers` | notices a crash that a signal handler hides |
 //! | `cases` | notices when a test runner starts a case |
 //! | `counter` | counts jumps, and ends the time slice of a thread that computes |
 //! | `loop_rules` | ends busy loops without the counter, for kernel versions 1 to 3 |
@@ -79,6 +80,7 @@ mod calls;
 mod cases;
 mod counter;
 mod cpu;
+mod crash_handlers;
 mod deadlines;
 mod delays;
 mod delivery;

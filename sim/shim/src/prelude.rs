@@ -3,7 +3,7 @@
 pub(crate) use crate::{
     abi::*,
     arguments::{Flags, Pathname, Word},
-    call_log,
+    call_log, crash_handlers,
     delivery::{self, BLOCKABLE, FAULT_SIGNALS},
     frames,
     guest::{Buffers, Bytes, OutBuffer, Path, Plain, Ptr},

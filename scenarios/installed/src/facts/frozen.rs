@@ -51,6 +51,11 @@ pub fn objection_site(text: &str) -> String {
     site(&verdict::cause(text), &cause_with_files(reason))
 }
 
+/// Returns the last part of the fingerprint for a workload function whose reply has the wrong form.
+pub fn malformed_reply(function: &str) -> String {
+    format!("malformed reply to {function}")
+}
+
 /// Describes a system that did not recover after the last fault. The text goes into a fingerprint, so its wording never
 /// changes.
 pub struct NoRecovery {
@@ -387,6 +392,7 @@ mod tests {
             (final_write_fails("add", "x"), "no `add` works: x"),
             (final_read_fails("db", "x"), "`db` gives no data: x"),
             (drain_fails("db", "x"), "`db` gives no data (for an empty queue, `take` must return nothing): x"),
+            (malformed_reply("read"), "malformed reply to read"),
         ] {
             assert_eq!(phrase, released);
         }

@@ -51,6 +51,9 @@ const HEADLINES: &[(&str, Format, Extent)] = &[
     ("WARNING: ThreadSanitizer", Format::Sanitizer, Extent::MainThread),
     ("^terminate called ", Format::Other, Extent::MainThread),
     ("^Assertion failed: ", Format::Other, Extent::MainThread),
+    // redis and valkey exit instead of aborting if they have `use-exit-on-panic`.
+    ("=== ASSERTION FAILED ===", Format::Other, Extent::Thread),
+    ("Guru Meditation: ", Format::Other, Extent::Thread),
     (": Assertion `", Format::Other, Extent::MainThread),
 ];
 

@@ -10,8 +10,9 @@ use harness::{
     Plan, RunOptions,
     evidence::Row,
     plan::written::WrittenBytes,
+    recorder::withheld::WithoutViolation,
     result::{self, RunResult},
-    run::{Ended, Failure},
+    run::{Ended, Failure, RUN_TIMEOUT},
 };
 use machine::cluster::HostId;
 use serde::{Deserialize, Serialize};
@@ -19,8 +20,10 @@ use serde::{Deserialize, Serialize};
 use super::{
     Job,
     controls::{sweeps, watchdogs::ExitDuringHold},
-    core::{Stop, SuspectedMistake, fail},
-    enter, failures, jump_counter, resolve_plan,
+    core::{Phase, Stop, SuspectedMistake, fail},
+    enter, failures, jump_counter,
+    parts::servers::ServerFailure,
+    resolve_plan,
     script::{self, ScriptInputs, evidence::Releases},
     stalls, story, summary,
     used::{self, FailureState, RunNotes},
@@ -152,13 +155,10 @@ fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
     };
     let mut end = ScriptEnd { is_complete: played.is_ok(), failure: None, possible_mistake: None, sweep_suspect: None };
 
-    let checked = played
-        .and_then(|()| script::sufficiency::require_sufficient_testing(world))
-        .and_then(|()| script::sweep::check_all(world));
-    // A panic that a server survived comes last, so that any worse effect determines the fingerprint.
-    if end.is_complete && !matches!(checked, Ok(Some(_))) && world.report_thread_panic() {
-        return end;
-    }
+    let played = played.and_then(|()| script::sufficiency::require_sufficient_testing(world));
+    // A sweep rewinds the disks. If it finds a suspect, the failures that it caused belong to that suspect's run.
+    let before_sweeps = if played.is_ok() { world.server_failures() } else { Vec::new() };
+    let checked = played.and_then(|()| script::sweep::check_all(world));
     match checked {
         Ok(suspect) => end.sweep_suspect = suspect,
         Err(Stop::Violated | Stop::ObserverDone) => {}
@@ -174,7 +174,31 @@ fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
             }
         }
     }
+    if report_withheld_failures(world, &end, before_sweeps) {
+        return ScriptEnd { is_complete: end.is_complete, failure: None, possible_mistake: None, sweep_suspect: None };
+    }
     end
+}
+
+/// Adds the failures that did not end the run, such as a panic that a server survived. Returns whether one of them
+/// becomes the verdict. It may also explain why the run could not continue.
+fn report_withheld_failures(world: &mut World<'_>, end: &ScriptEnd, before_sweeps: Vec<ServerFailure>) -> bool {
+    if end.sweep_suspect.is_some() {
+        return world.report_withheld(before_sweeps, WithoutViolation::NewFails);
+    }
+    if end.is_complete || world.recorder().has_violation() {
+        let failures = world.server_failures();
+        return world.report_withheld(failures, WithoutViolation::AnyFails);
+    }
+
+    // A run that real time has ended would not repeat.
+    let is_repeatable = |failure: &Failure| failure.check != RUN_TIMEOUT && failure.check != users::NEEDS_USER;
+    if !end.failure.as_ref().is_some_and(is_repeatable) || world.core().phase() == Phase::Start {
+        return false;
+    }
+    let mut failures = world.server_failures();
+    failures.retain(|failure| world.core().phase() >= Phase::Work || !failure.termination.may_be_setup_mistake());
+    world.report_withheld(failures, WithoutViolation::NewFails)
 }
 
 /// Tells the user of the `enter` command how the run ended, and keeps executing their commands until they leave.

@@ -17,6 +17,7 @@
 //! | `steps` | executes the plan's steps |
 //! | `targets` | resolves the machine that a step targets |
 //! | `damage` | the `damage` step, which corrupts a file |
+//! | `withheld` | reports the failures that did not end the run |
 //! | `enter` | runs the user's commands for `reenact enter` |
 
 mod access;
@@ -30,11 +31,16 @@ mod phases;
 mod records;
 pub mod steps;
 pub mod targets;
+mod withheld;
 pub mod workload;
 
 use std::path::{Path, PathBuf};
 
-use harness::{Plan, RunOptions, Seed, plan::Nanos, recorder::halt::halt};
+use harness::{
+    Plan, RunOptions, Seed,
+    plan::Nanos,
+    recorder::{halt::halt, withheld::WithheldFailure},
+};
 use machine::{
     BootOptions, Program,
     cluster::{Cluster, HostId, ProgramId},
@@ -137,6 +143,8 @@ pub struct World<'a> {
     enter_session: Option<enter::EnterSession>,
     /// The number of network messages recorded for the failure report so far. It also serves as the last message's ID.
     reported_messages: u64,
+    /// The failures that workloads have found, and that did not end the run.
+    withheld: Vec<WithheldFailure<Installed>>,
     states: WorkloadStates,
 }
 
@@ -184,6 +192,7 @@ impl<'a> World<'a> {
             assertions: Assertions::default(),
             traffic: Traffic::default(),
             reported_messages: 0,
+            withheld: Vec::new(),
             enter_session: None,
             states,
             core,

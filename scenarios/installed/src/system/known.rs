@@ -14,18 +14,32 @@ use crate::{
 /// Runs a changed plan.
 type RunControl<'a> = &'a dyn Fn(&Plan<Installed>) -> RunResult;
 
-/// Compares a failure with the system file's `known` list. Stores the causes that control runs confirm in `result`, and
-/// adds the note of the accepting entry to its hints. If no entry accepts it, adds the notes of those it resembles.
+/// Compares a run's failures with the system file's `known` list. If entries accept them all, stores the causes that
+/// control runs confirm in `result`, and adds the note of the first entry to its hints. Otherwise the first failure
+/// without an entry becomes the verdict, and gets the notes of the entries that it resembles.
 pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: RunControl<'_>) {
     if !result.verdict.class.is_violation() {
         return;
     }
-    if let Some((entry, confirmed)) = accepting_entry(plan, result, run_control) {
-        result.confirmed_parts = confirmed;
-        if let Some(note) = entry.note() {
-            result.hints.push(format!("This is a known bug: {note}"));
+    let (mut confirmed_parts, mut first_entry, mut new_failure) = (Vec::new(), None, None);
+    for (index, failure) in result.failures.iter().enumerate().filter(|(_, failure)| failure.class.is_violation()) {
+        let Some((entry, confirmed)) = accepting_entry(plan, result, &failure.fingerprint, run_control) else {
+            new_failure = Some(index);
+            break;
+        };
+        confirmed_parts.extend(confirmed);
+        first_entry.get_or_insert(entry);
+    }
+    match new_failure {
+        None => {
+            result.confirmed_parts = confirmed_parts;
+            if let Some(note) = first_entry.and_then(KnownEntry::note) {
+                result.hints.push(format!("This is a known bug: {note}"));
+            }
+            return;
         }
-        return;
+        Some(0) => {}
+        Some(index) => result.lead_with(index),
     }
 
     let ingredients = cause::possible_causes(plan, result);
@@ -40,25 +54,34 @@ pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: Run
     }
 }
 
-/// Returns an entry that accepts the failure, and the `caused by` parts that control runs confirmed for it.
+/// Returns an entry that accepts one failure of a run, and the `caused by` parts that control runs confirmed.
 fn accepting_entry<'p>(
     plan: &'p Plan<Installed>,
     result: &RunResult,
+    fingerprint: &str,
     run_control: RunControl<'_>,
 ) -> Option<(&'p KnownEntry, Vec<String>)> {
     let ingredients = cause::possible_causes(plan, result);
     let mut candidates = Vec::new();
     for entry in &plan.setup.known {
-        let alternatives = entry.causes_to_confirm(&result.verdict.fingerprint, &ingredients);
+        let alternatives = entry.causes_to_confirm(fingerprint, &ingredients);
         candidates.extend(alternatives.into_iter().map(|parts| (entry, parts)));
     }
     // Prefer the entries that cost the fewest runs.
     candidates.sort_by_key(|(_, parts)| parts.len());
-    candidates.into_iter().find(|(_, parts)| parts.iter().all(|part| is_cause(plan, result, part, run_control)))
+    candidates
+        .into_iter()
+        .find(|(_, parts)| parts.iter().all(|part| is_cause(plan, result, fingerprint, part, run_control)))
 }
 
 /// Whether the failure needs the faults that match `part`.
-fn is_cause(plan: &Plan<Installed>, result: &RunResult, part: &str, run_control: RunControl<'_>) -> bool {
+fn is_cause(
+    plan: &Plan<Installed>,
+    result: &RunResult,
+    fingerprint: &str,
+    part: &str,
+    run_control: RunControl<'_>,
+) -> bool {
     let plan = sweeps::with_single_power_loss(plan, result).unwrap_or_else(|| plan.clone());
     let notes = RunNotes::from_result(result);
     let plan = jump_counter::plan_as_run(plan, notes.counts_all_jumps);
@@ -69,12 +92,12 @@ fn is_cause(plan: &Plan<Installed>, result: &RunResult, part: &str, run_control:
         return false;
     }
 
-    let fails_alike = |other: &RunResult| other.verdict.fingerprint == result.verdict.fingerprint;
+    let fails_alike = |other: &RunResult| other.failures.iter().any(|failure| failure.fingerprint == fingerprint);
     let control_plan = without_steps(&plan, &matching);
     let control = run_control(&control_plan);
     if fails_alike(&control) {
         // A plan can hit known bugs twice. This recursion ends, because each control has fewer faults.
-        return accepting_entry(&control_plan, &control, run_control).is_some();
+        return accepting_entry(&control_plan, &control, fingerprint, run_control).is_some();
     }
     if control.verdict.class != Class::Pass && control.verdict.check != FAULTS_TOOK_EFFECT {
         return false;

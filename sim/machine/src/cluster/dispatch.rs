@@ -60,6 +60,17 @@ impl Cluster {
                 operation => self.dispatch_file_operation(host, process, at_ns, operation),
             }
         }
+        self.report_caught_crashes();
+    }
+
+    /// Turns the crashes that signal handlers have hidden into deaths.
+    pub(super) fn report_caught_crashes(&mut self) {
+        for crash in self.memory.take_caught_crashes() {
+            if let Some(program) = self.owning_program(crash.process) {
+                let (signal, path, function, stack) = (crash.signal, crash.path, crash.function, crash.stack);
+                self.deaths.push(Death { program, signal, path, function, stack, caught_ns: Some(crash.at_ns) });
+            }
+        }
     }
 
     /// Passes a text entry of the shim's log, which came from the process in slot `process`, to its handler. It may
@@ -96,7 +107,7 @@ impl Cluster {
         } else if let Some(DeathNote { signal, path, function }) = DeathNote::parse(note) {
             let function = function.map(str::to_owned);
             let stack = self.memory.take_stack(process);
-            self.deaths.push(Death { program, signal, path: path.into(), function, stack });
+            self.deaths.push(Death { program, signal, path: path.into(), function, stack, caught_ns: None });
         } else {
             self.notes.append(program, process, note);
         }

@@ -95,10 +95,22 @@ impl Cluster {
         true
     }
 
+    /// Adds to [`Cluster::take_deaths`] the processes of a machine that hang in the handler of a crash signal. Call it
+    /// at the end of a run.
+    #[doc(hidden)]
+    pub fn find_stuck_crash_handlers(&mut self, host: HostId) {
+        for process in self.live_processes(host) {
+            self.memory.find_stuck_crash_handlers(process);
+        }
+        self.report_caught_crashes();
+    }
+
     /// Sends SIGKILL to the processes in these slots, waits until each one is really gone, and reports the programs
     /// that exited as a result.
     fn kill_and_reap(&mut self, processes: &[u32]) {
         for &process in processes {
+            self.memory.find_stuck_crash_handlers(process);
+            self.report_caught_crashes();
             let schedule = &mut self.memory.kernel().schedule;
             isolate::kill(schedule.processes[process as usize].pid, libc::SIGKILL);
             schedule.end_process(process);

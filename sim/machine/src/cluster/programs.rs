@@ -50,7 +50,7 @@ pub enum Happened {
     Ended(ExitStatus),
 }
 
-/// A process that died of a signal, for example in a crash.
+/// A process that died of a signal, or whose handler for a crash signal never returned.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Death {
@@ -64,6 +64,9 @@ pub struct Death {
     pub function: Option<String>,
     /// The stack, innermost frame first, without the frames of the language runtime.
     pub stack: Vec<String>,
+    /// The simulated time at which a handler caught the signal, if one did.
+    #[doc(hidden)]
+    pub caught_ns: Option<u64>,
 }
 
 impl Cluster {

@@ -14,8 +14,8 @@ use crate::{
     kernel::{
         process::PROCESSES,
         schedule::{
-            EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, LISTS_STALL_POINTS, NAMES_CRASH, SCANS, State, THREADS,
-            TRANSCRIBES, TURN,
+            CHECKS_HANDLERS, EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, LISTS_STALL_POINTS, NAMES_CRASH, SCANS,
+            State, THREADS, TRANSCRIBES, TURN,
         },
     },
     watchdog::{Action, Watchdog},
@@ -132,6 +132,7 @@ impl Memory {
             LISTS_PAGES => self.handle_page_request(),
             LISTS_STALL_POINTS => self.handle_stall_point_request(),
             NAMES_CRASH => self.handle_crash(),
+            CHECKS_HANDLERS => self.handle_crash_handler_request(),
             // `TURN`
             _ => {
                 self.wait_for_pending_exit();

@@ -63,6 +63,7 @@ pub fn rt_sigprocmask(task: &mut Task, how: u32, new: Ptr<u64>, old: Ptr<u64>) -
             _ => return Err(EINVAL),
         };
         task.thread().blocked = blocked & BLOCKABLE;
+        crash_handlers::note_mask(task, blocked);
         delivery::discard_stale_signals(task, blocked & !previous);
     }
     old.store_optional(previous)
@@ -201,6 +202,8 @@ fn send_signal(task: &mut Task, pid: i32, tid: Option<i32>, info: Notice, send_r
         0 => {}
         SIGKILL if process == schedule.process() => delivery::die(task, signal),
         SIGKILL => {
+            crash_handlers::check_process(task, process);
+            let schedule = task.schedule();
             let _ = real::kill(schedule.processes[process as usize].pid as i32, SIGKILL);
             schedule.end_process(process);
             turn::wait_for_pending_exit(task);

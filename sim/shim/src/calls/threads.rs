@@ -221,6 +221,8 @@ pub fn execve(task: &mut Task, path: Ptr<u8>) -> Result {
     task.identity().keeps_rights = false;
     maps::record_changes(task);
     call_log::note_executed(task, path);
+    let process = task.schedule().process();
+    crash_handlers::check_process(task, process);
     turn::announce_execve(task);
 
     let error = task.forward();
@@ -239,6 +241,7 @@ pub fn exit(task: &mut Task, status: u32) -> Result {
         return exit_group(task, status);
     }
 
+    crash_handlers::check_thread(task);
     let slot = task.schedule().holder;
     wake_waiters_on_thread_exit(task);
     task.schedule().set_state(slot, State::Ended);
@@ -280,6 +283,8 @@ fn wake_waiters_on_thread_exit(task: &mut Task) {
 /// Ends the calling process, after recording its last writes through shared file mappings.
 pub fn exit_group(task: &mut Task, status: u32) -> Result {
     maps::record_changes(task);
+    let process = task.schedule().process();
+    crash_handlers::check_process(task, process);
     turn::exit_process(task, || status)
 }
 

@@ -4,7 +4,7 @@
 //! its registers here, and waits while the harness walks its stack. The module also keeps the registers of each waiting
 //! thread, so that the harness can show the stacks of a test that hangs.
 
-use super::schedule::THREADS;
+use super::{crash_handlers::CrashHandlers, schedule::THREADS};
 
 /// The length to which the name of a crashing function is truncated. C++ and Rust names can be thousands of bytes long.
 pub(crate) const FUNCTION_NAME_BYTES: usize = 200;
@@ -18,6 +18,8 @@ pub struct Crash {
     /// For each thread slot, where the thread last stopped running: its `rip`, `rsp` and `rbp`, and the number of the
     /// system call that it was in.
     pub wait_sites: [([u64; 3], usize); THREADS],
+    /// The handlers of crash signals that have not returned.
+    pub handlers: CrashHandlers,
     function_name_length: usize,
     function_name: [u8; FUNCTION_NAME_BYTES],
 }

@@ -69,6 +69,10 @@ pub const TRANSCRIBES: u32 = 8;
 #[doc(hidden)]
 pub const LISTS_STALL_POINTS: u32 = 9;
 
+/// A request to the harness: check whether a process or a thread ends inside the handler of a crash signal.
+#[doc(hidden)]
+pub const CHECKS_HANDLERS: u32 = 10;
+
 /// XORed into the run's seed for the scheduler, so that its choices are independent of the run's other random streams.
 const SCHEDULE_SEED_SALT: u64 = 0x7475_726E;
 

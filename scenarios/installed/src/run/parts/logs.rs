@@ -60,8 +60,8 @@ pub struct Logs {
     crash_reports: BTreeMap<usize, CrashReportParser>,
     /// The state of the search for failed threads in the output of each node's server.
     thread_parsers: BTreeMap<usize, ThreadFailureParser>,
-    /// The failures of threads that have not been handled yet, each with its node.
-    thread_failures: Vec<(usize, ThreadFailure)>,
+    /// The failures of threads that have not been handled yet, each with its node and its time.
+    thread_failures: Vec<(usize, u64, ThreadFailure)>,
     /// The time and the text of each machine's latest log line about a read-only file system.
     read_only_errors: BTreeMap<usize, (u64, String)>,
     /// For each node, the last time at which it logged the error of a system call that a step made fail.
@@ -155,14 +155,14 @@ impl Logs {
 
     /// Looks for a failed thread in a line of a node's server. The output of tests and commands must not get here,
     /// because a test may expect a panic.
-    pub fn scan_server_line(&mut self, node: usize, line: &str) {
+    pub fn scan_server_line(&mut self, node: usize, line: &str, at_ns: u64) {
         if let Some(failure) = self.thread_parsers.entry(node).or_default().push_line(line) {
-            self.thread_failures.push((node, failure));
+            self.thread_failures.push((node, at_ns, failure));
         }
     }
 
-    /// Returns the failures of servers' threads since the last call, each with its node.
-    pub fn take_thread_failures(&mut self) -> Vec<(usize, ThreadFailure)> {
+    /// Returns the failures of servers' threads since the last call, each with its node and its time.
+    pub fn take_thread_failures(&mut self) -> Vec<(usize, u64, ThreadFailure)> {
         std::mem::take(&mut self.thread_failures)
     }
 
@@ -317,7 +317,7 @@ impl Logs {
 
         let now_ns = core.cluster.now_ns();
         for line in &lines {
-            self.scan_server_line(node, line);
+            self.scan_server_line(node, line, now_ns);
             self.add_line(core, node, line, now_ns)?;
         }
         Ok(())

@@ -9,6 +9,7 @@
 //! | `excuses` | decides whether an injected error or a watchdog explains an exit |
 //! | `crashes` | describes exits and crashes, and records them now or later |
 //! | `threads` | handles the panics and uncaught exceptions that a server survives |
+//! | `withheld` | keeps the failures that a server recovers from until the run ends |
 //! | `allowed_exits` | counts the exits that the `restart` key allows, and recognises repeated jobs |
 //! | `not_ready` | the reasons why a server cannot be used yet |
 
@@ -18,6 +19,7 @@ mod excuses;
 mod not_ready;
 mod termination;
 mod threads;
+mod withheld;
 
 use std::{collections::BTreeSet, process::ExitStatus};
 
@@ -31,15 +33,12 @@ use machine::{
     disk::DiskModel,
 };
 
-use self::{
-    allowed_exits::AllowedExits,
-    crashes::{LateCrash, Termination},
-    threads::ThreadPanic,
-};
+use self::{allowed_exits::AllowedExits, crashes::Termination, withheld::WithheldFailures};
 pub use self::{
     excuses::ExitDuringHold,
     not_ready::NotReady,
     termination::{ExitContext, check_read_only_error},
+    withheld::ServerFailure,
 };
 use super::{
     commands,
@@ -78,10 +77,7 @@ pub struct Servers {
     /// The machine kinds, such as `db` or `upgraded db`, that have been ready. If such a server fails later, the system
     /// file is not to blame.
     ready_kinds: BTreeSet<String>,
-    /// The first crash that a server survived or restarted from. It is reported only at the end of the run.
-    late_crash: Option<LateCrash>,
-    /// The panic of a thread that fails the run at its end, if nothing else does.
-    thread_panic: Option<ThreadPanic>,
+    withheld: WithheldFailures,
     /// The function in which a server crashed, if that crash fails the run.
     crashed_in: Option<String>,
     /// The exits that are tolerated while a `hold` step suspends a thread for long, because a control run showed that
@@ -135,6 +131,8 @@ struct Server {
     was_ready_before_crash: bool,
     /// The node's start count when a panic of one of its threads was last excused or accepted as known.
     tolerated_panic_start: Option<u32>,
+    /// The node's start count when a panic of one of its threads was last withheld.
+    withheld_panic_start: Option<u32>,
     /// The exits that the node's `restart` key allowed.
     allowed_exits: AllowedExits,
     /// The part of the fingerprint that identifies the server's latest failure.
@@ -162,8 +160,7 @@ impl Servers {
         Self {
             by_node: (0..node_count).map(|_| Server::default()).collect(),
             ready_kinds: BTreeSet::new(),
-            late_crash: None,
-            thread_panic: None,
+            withheld: WithheldFailures::default(),
             crashed_in: None,
             watchdog_sites: Vec::new(),
             exit_during_hold: None,

@@ -174,18 +174,6 @@ impl World<'_> {
     pub fn report_late_crash(&mut self) {
         self.servers.report_late_crash(&mut self.core);
     }
-
-    /// Reports to the checkers a panic that a server survived, unless the run already has a violation. Returns whether
-    /// such a panic fails the run.
-    pub fn report_thread_panic(&mut self) -> bool {
-        if self.core.recorder.has_violation() {
-            return false;
-        }
-        let (servers, mut context) = self.servers_with_context();
-        servers.poll_thread_failures(&mut context);
-        servers.report_thread_panic(context.core);
-        self.core.recorder.has_violation()
-    }
 }
 
 /// Clients, commands and other programs.

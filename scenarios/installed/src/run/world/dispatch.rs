@@ -178,15 +178,21 @@ fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
         let (_, host) = world.programs.owner_and_host(note.program);
         world.handle_sdk_line(host, &note.line)?;
     }
+    handle_deaths(world)?;
+    for (program, status) in exits {
+        handle_exit(world, program, status)?;
+    }
+    Ok(())
+}
+
+/// Forwards the fatal signals of servers' processes.
+pub(super) fn handle_deaths(world: &mut World<'_>) -> Result<(), Stop> {
     for death in world.core.cluster.take_deaths() {
         if let (Owner::Server(node), _) = world.programs.owner_and_host(death.program) {
             flush_output(world, death.program)?;
             let (servers, mut context) = world.servers_with_context();
             servers.handle_fatal_signal(&mut context, node, &death)?;
         }
-    }
-    for (program, status) in exits {
-        handle_exit(world, program, status)?;
     }
     Ok(())
 }
@@ -240,7 +246,7 @@ fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text:
                 world.workload(workload).on_output_line(world, &OutputLine { program, line, at_ns, is_calm })?
             }
             Owner::Server(node) => {
-                world.logs.scan_server_line(node, line);
+                world.logs.scan_server_line(node, line, at_ns);
                 false
             }
             Owner::Harness => false,

@@ -36,12 +36,15 @@ const CAUSE_SEPARATOR: &str = " when ";
 /// adds that a few of its words are enough.
 const ONE_LINE_FINGERPRINT_MAX: usize = 80;
 
-/// Whether a run ended in a violation that the user tolerates, because one of the `known` entries matches it.
+/// Whether a run ended in a violation, and the `known` entries accept all of its failures.
 pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bool {
-    let verdict = &result.verdict;
-    let ingredients =
+    let mut ingredients =
         if any_has_cause(entries) { ingredients(entries, plan, result).unwrap_or_default() } else { Vec::new() };
-    is_known(entries, verdict.class, &verdict.fingerprint, &[&ingredients[..], &result.confirmed_parts].concat())
+    ingredients.extend_from_slice(&result.confirmed_parts);
+
+    let mut others = result.failures.iter().skip(1).filter(|failure| failure.class.is_violation());
+    is_known(entries, result.verdict.class, &result.verdict.fingerprint, &ingredients)
+        && others.all(|failure| is_known(entries, failure.class, &failure.fingerprint, &ingredients))
 }
 
 /// Returns the features of a plan that may have caused its failure, for comparison with the `when` clause of a `known`

@@ -16,6 +16,7 @@ use crate::{
             text::{BAR, continued, guarded, inline},
         },
     },
+    failure::{ReportedFailure, SubjectKind},
     plan::{Nanos, written::WrittenBytes},
     recorder::timeline,
     report::{
@@ -123,6 +124,7 @@ pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -
         append_section(&mut text, "timeline since the first step", &lines);
     }
 
+    append_other_failures(&mut text, result);
     append_stderr(&mut text, stderr);
     text.push_str(&test_output_section(system, result));
     text.push_str(&differing_writes_line(result));
@@ -183,6 +185,19 @@ fn wrap(text: &str) -> Vec<String> {
     text.lines().flat_map(|line| terminal::wrap(&inline(line), WRAP_WIDTH)).collect()
 }
 
+/// Appends the run's failures besides the verdict. It leaves out further test cases and lines of a state, which the
+/// verdict's message or the list of cases already names.
+fn append_other_failures(text: &mut String, result: &RunResult) {
+    let is_named = |failure: &ReportedFailure| {
+        let kind = failure.details.subject.as_ref().map(|subject| subject.kind);
+        failure.check == result.verdict.check && matches!(kind, Some(SubjectKind::Line))
+            || failure.check == TEST_CHECKER && result.verdict.check == TEST_CHECKER
+    };
+    let others = result.failures.iter().skip(1).filter(|failure| !is_named(failure));
+    let fingerprints: Vec<&String> = others.map(|failure| &failure.fingerprint).collect();
+    append_section(text, "other failures in this run", &fingerprints);
+}
+
 /// Appends a title and the indented, escaped `lines` to a report. Appends nothing if there are no lines.
 fn append_section(text: &mut String, title: &str, lines: &[impl AsRef<str>]) {
     for (index, line) in lines.iter().enumerate() {
@@ -230,6 +245,7 @@ pub fn full_report_body(plan: &AnyPlan, result: &RunResult, stderr: &str) -> Str
     }
     let timeline = result.story.as_ref().map_or(&result.timeline, |story| &story.timeline);
     append_section(&mut text, "timeline since the first step", timeline);
+    append_other_failures(&mut text, result);
     append_section(&mut text, "last events", &result.last_events);
     append_stderr(&mut text, stderr);
     text + &test_output_section(plan.system, result) + &differing_writes_line(result) + &script_section(plan, result)

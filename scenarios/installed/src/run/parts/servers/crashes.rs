@@ -1,16 +1,15 @@
 //! Describes the exits and crashes of servers, and records them as events for the checkers.
 //!
-//! Two kinds of crashes are recorded only later:
-//!
-//! * An *early crash* happens during the system's first start. It may be a mistake in the system file, so it waits
-//!   until the run knows whether the system starts.
-//! * A *late crash* is a panic that the `restart` policy or a supervisor process recovers from. The run continues, as a
-//!   real system would, and fails at its end. A worse effect, such as a crash loop or a lost write, can then determine
-//!   the fingerprint.
+//! An *early crash* happens during the system's first start. It may be a mistake in the system file, so it is recorded
+//! only once the run knows whether the system starts. A crash that the server recovers from goes to `withheld`.
 
 use harness::{Body, event::Text};
 
-use super::{ExitContext, STARTUP_GRACE, Servers, excuses::ExitManner};
+use super::{
+    ExitContext, STARTUP_GRACE, Servers,
+    excuses::ExitManner,
+    withheld::{ServerFailure, Sign},
+};
 use crate::{
     facts::{Fact, ProcessStatus, excuse::Excused, frozen},
     log_tail::{self, CrashReport},
@@ -25,12 +24,16 @@ use crate::{
 const FRAMES_MAX: usize = 8;
 
 /// The description of a server's exit or crash, from which the event for the checkers is built.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Termination {
     /// The start of the message: how the server terminated, and the reason from its log.
     summary: String,
     /// The explanation from the server's log.
     reason: Option<String>,
+    /// All that the log says about it, by which other signs of the same failure are recognised.
+    pub log_lines: Vec<String>,
+    /// Whether only one thread ended.
+    is_thread: bool,
     /// The part of the fingerprint that tells this exit from others. It omits details that vary between runs.
     pub site: String,
     status: ProcessStatus,
@@ -45,15 +48,6 @@ pub struct Termination {
     /// A clause for the message that quotes an earlier fatal error. It is kept out of `summary`, whose text decides
     /// whether the setup is to blame.
     earlier_error_clause: String,
-}
-
-/// A crash that the server survived or restarted from, and that is therefore reported only at the end of the run.
-pub struct LateCrash {
-    node: usize,
-    /// The node's start count when it crashed.
-    start_count: u32,
-    at_ns: u64,
-    termination: Termination,
 }
 
 impl Termination {
@@ -71,17 +65,26 @@ impl Termination {
             Some(reason) => format!("{headline}: {}", log_tail::display_line(reason)),
             None => headline.to_owned(),
         };
-        Self {
-            summary,
-            reason: reason.map(str::to_owned),
-            site,
-            status: ProcessStatus::default(),
-            function: None,
-            stack_clause: String::new(),
-            missing_file: None,
-            missing_file_clause: String::new(),
-            earlier_error_clause: String::new(),
-        }
+        let reason = reason.map(str::to_owned);
+        Self { summary, log_lines: reason.iter().cloned().collect(), reason, site, ..Self::default() }
+    }
+
+    /// Describes the panic of one thread at `location`. `site` is the end of its fingerprint.
+    pub fn of_thread(site: String, location: &str, message: &str) -> Self {
+        let summary = log_tail::display_line(&format!("a thread panicked at {location}: {message}"));
+        Self { summary, site, log_lines: vec![message.to_owned()], is_thread: true, ..Self::default() }
+    }
+
+    /// Adds a line that the server logged about this failure.
+    pub fn with_log_line(mut self, line: Option<&str>) -> Self {
+        self.log_lines.extend(line.map(str::to_owned));
+        self
+    }
+
+    /// Adds the function and the stack of a crash signal that a handler caught before this exit.
+    pub fn with_caught_signal(self, signal: Option<&Self>) -> Self {
+        let Some(signal) = signal else { return self };
+        Self { stack_clause: signal.stack_clause.clone(), ..self.with_function(signal.function.as_deref()) }
     }
 
     /// Sets the exit code or the signal.
@@ -96,7 +99,8 @@ impl Termination {
 
     /// Takes the function in which the server crashed from a panic or exception report, unless one is already known.
     pub fn with_report(self, report: Option<&CrashReport>) -> Self {
-        self.with_function(report.and_then(|report| report.function.as_deref()))
+        let Some(report) = report else { return self };
+        self.with_function(report.function.as_deref()).with_log_line(Some(report.error()))
     }
 
     /// Adds the first stack frames to the message. A single frame is left out, because it says no more than the
@@ -134,6 +138,19 @@ impl Termination {
             None => self.summary.clone(),
         }
     }
+
+    /// Returns the event for the checkers.
+    pub fn to_fact(&self) -> Fact {
+        let message =
+            self.short_message() + &self.stack_clause + &self.missing_file_clause + &self.earlier_error_clause;
+        let Self { site, status, missing_file, is_thread, .. } = self.clone();
+        Fact::Ended { how: Text::from(message), site, status, missing_file, is_thread }
+    }
+
+    /// Whether the log suggests a mistake in the system file.
+    pub fn may_be_setup_mistake(&self) -> bool {
+        log_tail::may_be_setup_mistake(&self.summary)
+    }
 }
 
 impl Servers {
@@ -141,35 +158,28 @@ impl Servers {
     /// tolerate it.
     pub(super) fn report(&mut self, core: &mut Core<'_>, node: usize, termination: Termination) {
         let now_ns = core.now_ns();
-        self.report_at(core, node, now_ns, termination);
+        let termination = termination.with_caught_signal(self.withheld.signal_before_exit(node, now_ns));
+        self.record(core, ServerFailure { node, at_ns: now_ns, noticed_ns: now_ns, sign: Sign::Exit, termination });
     }
 
-    /// Tells the checkers that a server exited or crashed at `at_ns`. That fails the run, unless they were told to
-    /// tolerate it.
-    fn report_at(&mut self, core: &mut Core<'_>, node: usize, at_ns: u64, termination: Termination) {
-        let message = termination.short_message()
-            + &termination.stack_clause
-            + &termination.missing_file_clause
-            + &termination.earlier_error_clause;
-        let Termination { site, status, function, missing_file, reason, .. } = termination;
-
-        if core.is_excused(node, Excused::Ends)
-            && let Some(reason) = reason
-        {
-            let is_routine = status.code == Some(0)
+    fn record(&mut self, core: &mut Core<'_>, failure: ServerFailure) {
+        let ServerFailure { node, at_ns, ref termination, .. } = failure;
+        let is_excused = core.is_excused(node, Excused::Ends);
+        if is_excused && let Some(reason) = &termination.reason {
+            let is_routine = termination.status.code == Some(0)
                 && core.system.nodes[node].restart == Restart::Always
-                && !log_tail::reports_error(&reason);
+                && !log_tail::reports_error(reason);
             if !is_routine {
-                core.record_notice(Notice::ExcusedExit, node, &reason);
+                core.record_notice(Notice::ExcusedExit, node, reason);
             }
         }
 
-        let is_first_violation = !core.is_excused(node, Excused::Ends) && !core.recorder.has_violation();
+        let is_first_violation = !is_excused && !core.recorder.has_violation();
+        core.record(node, at_ns, Body::Node(termination.to_fact()));
         if is_first_violation {
-            self.crashed_in = function;
+            self.crashed_in.clone_from(&termination.function);
+            self.withheld.set_reported(failure);
         }
-        let fact = Fact::Ended { how: Text::from(message), site, status, missing_file, is_thread: false };
-        core.record(node, at_ns, Body::Node(fact));
     }
 
     /// Returns the function in which a server crashed, if that crash is the run's first violation.
@@ -208,8 +218,7 @@ impl Servers {
     /// never starts: it had been ready, and its error does not point to the setup.
     pub fn has_crashed_when_ready(&self, node: usize) -> bool {
         let server = &self.by_node[node];
-        server.was_ready_before_crash
-            && server.early_crash.as_ref().is_some_and(|crash| !log_tail::may_be_setup_mistake(&crash.summary))
+        server.was_ready_before_crash && server.early_crash.as_ref().is_some_and(|crash| !crash.may_be_setup_mistake())
     }
 
     /// If the node's server crashed during the system's first start, records that crash now, which fails the run.
@@ -219,28 +228,45 @@ impl Servers {
         }
     }
 
-    /// Stores a crash that the server recovers from, so that it fails the run only at the end. Only the first such
-    /// crash is kept. The exception is a later crash from the same start of the same server, which replaces the stored
-    /// one, because a server's exit says more than the crash report before it.
-    pub(super) fn defer_late_crash(&mut self, core: &mut Core<'_>, node: usize, termination: Termination) {
-        let start_count = core.start_count(node);
-        if self.late_crash.as_ref().is_none_or(|stored| stored.node == node && stored.start_count == start_count) {
-            self.late_crash = Some(LateCrash { node, start_count, at_ns: core.now_ns(), termination });
+    /// Stores a failure that the server recovers from, so that it fails the run only at the end.
+    pub(super) fn withhold(&mut self, core: &mut Core<'_>, node: usize, sign: Sign, at_ns: u64, how: Termination) {
+        let noticed_ns = core.now_ns();
+        let termination = how.with_caught_signal(self.withheld.signal_before_exit(node, noticed_ns));
+        self.withheld.add(ServerFailure { node, at_ns, noticed_ns, sign, termination });
+    }
+
+    /// Records the first withheld crash, if any, with its original time. That ends the run.
+    pub fn report_late_crash(&mut self, core: &mut Core<'_>) {
+        let is_reportable =
+            |failure: &&ServerFailure| failure.sign != Sign::Panic && !core.is_excused(failure.node, Excused::Ends);
+        let crash = self.withheld.distinct().find(is_reportable).cloned();
+        if let Some(crash) = crash {
+            self.record(core, crash);
         }
     }
 
-    /// Records the crash that a server survived or restarted from earlier, if any, with its original time.
-    pub fn report_late_crash(&mut self, core: &mut Core<'_>) {
-        if let Some(LateCrash { node, at_ns, termination, .. }) = self.late_crash.take() {
-            self.report_at(core, node, at_ns, termination);
+    /// Returns the failures that did not end the run, and the early crashes that a violation has cut off.
+    pub fn withheld_failures(&self, core: &mut Core<'_>) -> Vec<ServerFailure> {
+        let mut failures: Vec<ServerFailure> = self.withheld.distinct().cloned().collect();
+        let now_ns = core.now_ns();
+        for (node, server) in self.by_node.iter().enumerate().filter(|_| core.recorder.has_violation()) {
+            if let Some(termination) = server.early_crash.clone().filter(|_| self.has_crashed_when_ready(node)) {
+                failures.push(ServerFailure { node, at_ns: now_ns, noticed_ns: now_ns, sign: Sign::Exit, termination });
+            }
         }
+        failures
+    }
+
+    /// Notes that a withheld failure, and not the last exit, is the run's verdict.
+    pub fn set_verdict(&mut self, failure: Option<&ServerFailure>) {
+        self.crashed_in = failure.and_then(|failure| failure.termination.function.clone());
     }
 
     /// Looks in the logs for a process that crashed while its server keeps running, as under a supervisor. Such a crash
     /// is stored, and fails the run at its end.
     pub fn poll_crash_reports(&mut self, context: &mut ExitContext<'_, '_>) {
         for node in 0..self.by_node.len() {
-            if self.late_crash.is_some() || !self.is_running(node) {
+            if !self.is_running(node) {
                 continue;
             }
             let Some(report) = context.logs.fatal_report(node) else { continue };
@@ -265,7 +291,8 @@ impl Servers {
             let reason = Some(report.error());
             let termination =
                 Termination::new(context.core, node, "one of its processes crashes", frozen::EXIT, reason);
-            self.defer_late_crash(context.core, node, termination.with_report(Some(report)));
+            let now_ns = context.core.now_ns();
+            self.withhold(context.core, node, Sign::CrashReport, now_ns, termination.with_report(Some(report)));
         } else {
             context.core.record_notice(Notice::ExcusedExit, node, report.error());
         }

@@ -16,6 +16,7 @@ use machine::cluster::{Death, HostId, ProgramId};
 use super::{
     STOP_TIMEOUT, Servers, Termination,
     excuses::{ERROR_EFFECT_WINDOW, ExitManner},
+    withheld::Sign,
 };
 use crate::{
     facts::{
@@ -257,7 +258,8 @@ impl Servers {
         // Even if the exit is excused, a panic that no injected error explains fails the run at its end.
         if is_excused && has_crashed && !is_damaged && self.injected_cause(context, node, manner, full_reason).is_none()
         {
-            self.defer_late_crash(context.core, node, termination.clone());
+            let now_ns = context.core.now_ns();
+            self.withhold(context.core, node, Sign::Exit, now_ns, termination.clone());
         }
 
         let has_restart_policy = context.core.system.nodes[node].restart != Restart::Never;
@@ -359,8 +361,8 @@ impl Servers {
         server.last_failure_site = site.to_owned();
     }
 
-    /// Handles the death of any process of a node's server by a signal. A signal such as SIGSEGV or SIGABRT is reported
-    /// as a crash, whatever the `restart` policy says. Other signals are ignored.
+    /// Handles a signal that killed a process of a node's server, or whose handler never returned. A signal such as
+    /// SIGSEGV or SIGABRT is a crash, whatever the `restart` policy says. Other signals are ignored.
     pub fn handle_fatal_signal(
         &mut self,
         context: &mut ExitContext<'_, '_>,
@@ -372,18 +374,24 @@ impl Servers {
         let reason = context.logs.exit_reason(context.core, node, LogTail::crash_reason)?;
         let report = context.logs.crash_report(node, context.core.now_ns(), status);
         let reason = context.logs.reason_or_report(node, reason, report.as_ref());
+        let last_error = context.logs.last_error_line(node);
+        let mut excuse = None;
         if signal.is_excusable {
-            let last_message = reason.clone().or_else(|| context.logs.last_error_line(node));
-            self.excuse_injected_error(
-                context,
-                node,
-                ExitManner::of_crash(report.as_ref()),
-                &last_message.unwrap_or_default(),
-            );
+            let last_message = reason.as_deref().or(last_error.as_deref()).unwrap_or_default();
+            excuse = self.injected_cause(context, node, ExitManner::of_crash(report.as_ref()), last_message);
+        }
+        if death.caught_ns.is_some() && (excuse.is_some() || context.core.is_excused(node, Excused::Silence)) {
+            return Ok(());
+        }
+        if let Some(excuse) = excuse {
+            context.core.excuse(excuse, &[node]);
         }
 
         let executable = log_tail::display_line(&death.path.file_name().unwrap_or_default().to_string_lossy());
-        let headline = format!("`{executable}` dies of {}", signal.name);
+        let headline = match death.caught_ns {
+            Some(_) => format!("`{executable}` gets {}, and its handler never returns", signal.name),
+            None => format!("`{executable}` dies of {}", signal.name),
+        };
         // Fingerprints contain no numbers, so `python3.12` becomes `python`.
         let without_digits = executable.replace(char::is_numeric, "");
         let frozen_headline = frozen::killed_by_signal(signal.name, without_digits.trim_end_matches(['.', '-']));
@@ -396,6 +404,15 @@ impl Servers {
 
         if context.core.phase() == Phase::Start {
             self.defer_early_crash(context.core, node, termination);
+        } else if let Some(at_ns) = death.caught_ns {
+            // If an exit follows that fails the run, it keeps the fingerprint that `known` entries have for it.
+            self.withhold(
+                context.core,
+                node,
+                Sign::CaughtSignal,
+                at_ns,
+                termination.with_log_line(last_error.as_deref()),
+            );
         } else {
             self.report(context.core, node, termination);
         }

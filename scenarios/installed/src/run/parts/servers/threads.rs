@@ -3,15 +3,12 @@
 //! A Rust panic fails the run at its end, unless it would be excused as an exit. Other runtimes use exceptions for
 //! ordinary errors too, so the summary only quotes those. Neither adds an event before the end, so traces stay.
 
-use harness::{
-    Body,
-    system::{always_accepts, may_accept},
-};
+use harness::system::always_accepts;
 
-use super::{ExitContext, Servers, excuses::ExitManner};
+use super::{ExitContext, Servers, crashes::Termination, excuses::ExitManner, withheld::Sign};
 use crate::{
     check::PROGRAMS_GO_ON,
-    facts::{Fact, ProcessStatus, excuse::Excused, frozen},
+    facts::{excuse::Excused, frozen},
     log_tail::{self, ThreadFailure},
     run::{core::Core, parts::calls},
     spec::terms::Notice,
@@ -30,27 +27,19 @@ const FOLLOW_UP_ERRORS: [&str; 9] = [
     "is being shutdown",
 ];
 
-/// A panic that a server survived, and that nothing excuses.
-pub struct ThreadPanic {
-    node: usize,
-    at_ns: u64,
-    /// The event for the checkers.
-    fact: Fact,
-    /// Whether a `known` entry with a `when` clause matches it. Such a panic must not hide a new one.
-    may_be_known: bool,
-}
-
 impl Servers {
     /// Handles the failures of threads that the servers have logged since the last call.
     pub fn poll_thread_failures(&mut self, context: &mut ExitContext<'_, '_>) {
-        for (node, failure) in context.logs.take_thread_failures() {
+        for (node, at_ns, failure) in context.logs.take_thread_failures() {
             match failure {
                 ThreadFailure::Exception(line) => context.core.record_notice(Notice::ThreadException, node, &line),
                 ThreadFailure::Panic { message, .. } if self.is_panic_excused(context, node, &message) => {
                     self.by_node[node].tolerated_panic_start = Some(context.core.start_count(node));
                     context.core.record_notice(Notice::ExcusedPanic, node, &message);
                 }
-                ThreadFailure::Panic { location, message } => self.defer_panic(context.core, node, &location, &message),
+                ThreadFailure::Panic { location, message } => {
+                    self.withhold_panic(context.core, node, at_ns, &location, &message);
+                }
             }
         }
     }
@@ -60,17 +49,20 @@ impl Servers {
     fn is_panic_excused(&self, context: &mut ExitContext<'_, '_>, node: usize, message: &str) -> bool {
         let may_lack_thread =
             !self.is_up(node) || self.by_node[node].tolerated_panic_start == Some(context.core.start_count(node));
-        let is_follow_up = may_lack_thread && FOLLOW_UP_ERRORS.iter().any(|error| message.contains(error));
         let has_lost_peer = log_tail::names_network_error(message) && !calls::reports_unintended_crash(message);
         let is_damaged = context.core.is_excused(node, Excused::Silence);
-        is_follow_up
+        may_lack_thread && is_follow_up(message)
             || has_lost_peer
             || is_damaged
             || self.injected_cause(context, node, ExitManner::Crash, message).is_some()
     }
 
-    /// Stores the first panic for the end of the run. A panic that `known` accepts in every run is only counted.
-    fn defer_panic(&mut self, core: &mut Core<'_>, node: usize, location: &str, message: &str) {
+    /// Stores a panic for the end of the run. One that `known` accepts in every run is only counted, and one that
+    /// follows from a stored panic is dropped.
+    fn withhold_panic(&mut self, core: &mut Core<'_>, node: usize, at_ns: u64, location: &str, message: &str) {
+        if self.by_node[node].withheld_panic_start == Some(core.start_count(node)) && is_follow_up(message) {
+            return;
+        }
         // The line and the directory change with unrelated edits, and with the version of a dependency.
         let file = location.rsplit('/').next().and_then(|name| name.split(':').next()).unwrap_or_default();
         let file = log_tail::display_line(file);
@@ -78,21 +70,16 @@ impl Servers {
         let site = site + &log_tail::message_clause(message);
         let fingerprint = format!("{PROGRAMS_GO_ON}/{}/{site}", frozen::THREAD_PANICKED);
 
-        let may_be_known = may_accept(&core.system.known, &fingerprint);
         if always_accepts(&core.system.known, &fingerprint) {
             self.by_node[node].tolerated_panic_start = Some(core.start_count(node));
             core.record_known_failure(fingerprint);
-        } else if self.thread_panic.as_ref().is_none_or(|stored| stored.may_be_known && !may_be_known) {
-            let how = log_tail::display_line(&format!("a thread panicked at {location}: {message}")).into();
-            let fact = Fact::Ended { how, site, status: ProcessStatus::default(), missing_file: None, is_thread: true };
-            self.thread_panic = Some(ThreadPanic { node, at_ns: core.now_ns(), fact, may_be_known });
+        } else {
+            self.by_node[node].withheld_panic_start = Some(core.start_count(node));
+            self.withhold(core, node, Sign::Panic, at_ns, Termination::of_thread(site, location, message));
         }
     }
+}
 
-    /// Records the stored panic, if any, with its original time.
-    pub fn report_thread_panic(&mut self, core: &mut Core<'_>) {
-        if let Some(ThreadPanic { node, at_ns, fact, .. }) = self.thread_panic.take() {
-            core.record(node, at_ns, Body::Node(fact));
-        }
-    }
+fn is_follow_up(message: &str) -> bool {
+    FOLLOW_UP_ERRORS.iter().any(|error| message.contains(error))
 }

@@ -18,7 +18,10 @@ use super::{
     tracker, tracker_mut,
 };
 use crate::{
-    check::state::{Exemptions, LineDifference, StateLines, format_differences, other_groups},
+    check::{
+        SURVIVES,
+        state::{Exemptions, LineDifference, StateLines, format_differences, other_groups},
+    },
     facts::{Fact, LineChange, excuse::Excused},
     run::{
         core::{CommandError, Core, Phase, Stop, Task, fail},
@@ -501,7 +504,9 @@ fn report_differences(
     if always_accepts(known, &fingerprint) {
         tracker_mut(world).record_tolerated(fingerprint);
     } else if may_accept(known, &fingerprint) {
-        tracker_mut(world).defer_difference(fingerprint, node, fact);
+        if tracker_mut(world).defer_difference(fingerprint, node, fact.clone()) {
+            world.withhold(SURVIVES, node, fact);
+        }
     } else {
         world.record_fact(node, fact);
         return Err(Stop::Violated);

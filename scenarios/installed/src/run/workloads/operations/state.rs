@@ -162,14 +162,15 @@ impl StateTracker {
     }
 
     /// Saves a difference to report at the end of the run, when it is clear whether its `known` entry applies. Only the
-    /// first difference with each fingerprint is kept.
-    pub fn defer_difference(&mut self, fingerprint: String, node: usize, difference: Fact) {
+    /// first difference with each fingerprint is kept. Returns whether this is the first.
+    pub fn defer_difference(&mut self, fingerprint: String, node: usize, difference: Fact) -> bool {
+        let is_first = !self.deferred_differences.contains_key(&fingerprint);
         self.deferred_differences.entry(fingerprint).or_insert((node, difference));
+        is_first
     }
 
     /// Takes one of the differences in `survives` invariants whose report was postponed to the end of the run, with its
-    /// node, and drops the others. A run has only one verdict, so the seed picks it. That way, no difference hides
-    /// another in every run.
+    /// node. A run has only one verdict, so the seed picks it. The others follow it in the run's failures.
     pub fn take_deferred_difference(&mut self, seed: u64) -> Option<(usize, Fact)> {
         let index = seed.checked_rem(self.deferred_differences.len() as u64)?;
         std::mem::take(&mut self.deferred_differences).into_values().nth(index as usize)

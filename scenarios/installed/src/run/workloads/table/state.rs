@@ -23,7 +23,7 @@ use crate::{
         orders::{Notice, Order, OrderStart, Request},
         results,
     },
-    facts::{Completion, Fact, Operation, json_to_text},
+    facts::{Completion, Fact, Operation, frozen, json_to_text},
     log_tail::display_line,
     run::{
         core::{Core, Phase, Stop, Task, fail},
@@ -72,6 +72,8 @@ pub struct WorkerPool {
     is_generating_load: bool,
     /// Whether each function succeeded once before the first fault.
     has_passed_trial: bool,
+    /// The functions that have returned a number in the right form. An empty reply says nothing about the form.
+    proven_functions: Vec<Function>,
     /// Whether an admin procedure, such as a restore, was allowed to lose writes.
     may_have_lost_writes: bool,
     /// The result of the first `acquire` that got the lease. It had no rival, so it shows what a real grant looks like.
@@ -137,6 +139,7 @@ impl WorkerPool {
             workers: Vec::new(),
             is_generating_load: false,
             has_passed_trial: false,
+            proven_functions: Vec::new(),
             may_have_lost_writes: false,
             first_grant: None,
             operation_count: 0,
@@ -483,7 +486,7 @@ impl WorkerPool {
     /// otherwise.
     ///
     /// It normalises the result, counts it, adds it to the history, and saves it if the run may be waiting for it.
-    /// Stops the run without a verdict if the result has the wrong form for that function.
+    /// A result of the wrong form stops the run.
     fn end_call(
         &mut self,
         WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
@@ -494,9 +497,16 @@ impl WorkerPool {
     ) -> Result<(), Stop> {
         let Some(call) = self.workers[worker].pending.take() else { return Ok(()) };
         let PendingCall { number, function, argument, began_ns, is_calm } = call;
+        let host = clients.get(worker_id(worker)).host();
+        let is_proven = self.proven_functions.contains(&function);
         let reply = if answer == Completion::Ok {
-            let normalised = results::normalize(self.table.kind, function, &argument, value);
-            Ok(normalised.or_else(|error| fail("client-works", error.to_string()))?)
+            match results::normalize(self.table.kind, function, &argument, value) {
+                Ok(result) => Ok(result),
+                Err(error) if !is_proven => return fail("client-works", error.to_string()),
+                // A probe's replica may be damaged.
+                Err(error) if self.workers[worker].role == WorkerRole::Probe => Err(error.to_string()),
+                Err(error) => return report_malformed_reply(core, host, function, &error.to_string()),
+            }
         } else {
             Err(display_line(&json_to_text(value)))
         };
@@ -518,13 +528,18 @@ impl WorkerPool {
             &call,
         );
 
-        let host = clients.get(id).host();
         if let Err(error) = &reply {
             core.print_log_line(Some(host), || format!("<{} fails> {error}", function.as_str()));
         }
+        if !is_proven && reply.is_ok() && value.to_string().contains(char::is_numeric) {
+            self.proven_functions.push(function);
+        }
         let value = reply.unwrap_or_default().to_string();
         let operation = Operation::Returns { number, worker: process_number(worker), answer, value };
-        self.add_to_history(core, worker, host, at_ns, operation)
+        match self.add_to_history(core, worker, host, at_ns, operation) {
+            Err(Stop::Failed(failure)) if is_proven => report_malformed_reply(core, host, function, &failure.detail),
+            added => added,
+        }
     }
 
     /// Stops the run without a verdict if the user's `acquire` seems to signal a refused lease with a value such as 0.
@@ -570,6 +585,14 @@ impl WorkerPool {
         core.record_operation(host, time_ns, operation);
         Ok(())
     }
+}
+
+/// Reports a reply of the wrong form as a violation, because the function has returned proper ones before.
+fn report_malformed_reply(core: &mut Core<'_>, host: usize, function: Function, problem: &str) -> Result<(), Stop> {
+    let hint = "its earlier replies were valid, so either the server is wrong or the client prints an error";
+    let objection = format!("{problem}; {hint}").into();
+    core.record_fact(host, Fact::Judged { objection, site: Some(frozen::malformed_reply(function.as_str())) });
+    Err(Stop::Violated)
 }
 
 /// Converts a worker's index to the number by which histories and reports name it. Those numbers start at 1.

@@ -1,0 +1,112 @@
+//! Adds the failures that a system withheld until the end of a run, such as a panic that a server survived.
+//!
+//! Such a failure may be the cause of the violation that ended the run. So the earliest failure that is not known
+//! becomes the verdict, and the others follow it in the run's list of failures.
+
+use super::{EventRecorder, Inner, Stamp, ViolationRecord};
+use crate::{
+    check::Violation,
+    event::{Body, Event, NodeId, file},
+    system::System,
+};
+
+/// The number of withheld failures that a result lists. New ones come first, so the limit hides none behind known ones.
+const FAILURES_MAX: usize = 20;
+
+/// An event that is a violation on its own, and that the checkers have not seen.
+#[non_exhaustive]
+pub struct WithheldFailure<S: System> {
+    check: &'static str,
+    event: Event<S>,
+}
+
+impl<S: System> WithheldFailure<S> {
+    /// Describes an event that happened at `time_ns`, and that the checker named `check` rejects.
+    pub fn new(check: &'static str, node: NodeId, incarnation: u32, time_ns: u64, body: Body<S>) -> Self {
+        Self { check, event: Event { seq: 0, time_ns, node, incarnation, body } }
+    }
+}
+
+/// Which withheld failures become the verdict of a run that has no violation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WithoutViolation {
+    /// Any withheld failure becomes the verdict.
+    AnyFails,
+    /// Only one that is not known does.
+    NewFails,
+}
+
+impl<S: System> EventRecorder<S> {
+    /// Returns the violation that is the run's verdict so far.
+    #[doc(hidden)]
+    pub fn violation(&self) -> Option<Violation> {
+        Some(self.inner.lock().violation.as_ref()?.violation.clone())
+    }
+
+    /// Adds withheld failures to a run that has ended at `end`. `is_new` says whether no `known` entry matches a
+    /// fingerprint. Returns the time of the withheld failure that became the verdict, if one did.
+    #[doc(hidden)]
+    pub fn add_withheld(
+        &self,
+        withheld: Vec<WithheldFailure<S>>,
+        end: Stamp,
+        without_violation: WithoutViolation,
+        is_new: &dyn Fn(&str) -> bool,
+    ) -> Option<u64> {
+        let mut inner = self.inner.lock();
+        let mut found = Vec::new();
+        for WithheldFailure { check, event } in withheld {
+            let event = Event { seq: inner.seq + 1, ..event };
+            if let Some((violation, failures)) = inner.checks.check_alone(check, &event) {
+                found.push((event, violation, failures));
+            }
+        }
+        found.sort_by_cached_key(|(event, violation, _)| (!is_new(&violation.fingerprint()), event.time_ns));
+        found.truncate(FAILURES_MAX);
+
+        let mut lead_ns = None;
+        for (event, violation, failures) in found {
+            let fingerprint = violation.fingerprint();
+            if inner.checks.failures().iter().any(|failure| failure.fingerprint == fingerprint) {
+                continue;
+            }
+            let leads = match &inner.violation {
+                None if is_new(&fingerprint) || without_violation == WithoutViolation::AnyFails => true,
+                None => continue,
+                Some(current) => {
+                    let is_current_new =
+                        current.violation.class.is_violation() && is_new(&current.violation.fingerprint());
+                    is_new(&fingerprint) && (event.time_ns < current.time_ns || !is_current_new)
+                }
+            };
+            inner.checks.add_failures(failures, leads);
+            if leads {
+                lead_ns = Some(event.time_ns);
+                inner.violation = Some(ViolationRecord { violation, step: end.step, time_ns: event.time_ns });
+                inner.show(event, end.step);
+            }
+        }
+        lead_ns
+    }
+}
+
+impl<S: System> Inner<S> {
+    /// Passes an event to the consumers that reports are made from.
+    fn show(&mut self, event: Event<S>, step: u64) {
+        let is_awaited = false;
+        self.seq = event.seq;
+        if let Some(event_file) = &mut self.event_file {
+            file::write_event(&event, event_file).expect("writing to memory does not fail");
+        }
+        if let Some(recording) = &mut self.recording {
+            recording.event(step, event.clone());
+        }
+        if let Some(full_timeline) = &mut self.full_timeline {
+            full_timeline.on_event(&event, &self.state, is_awaited);
+        }
+        self.counters.on_event(&event);
+        self.timeline.on_event(&event, is_awaited);
+        self.recent_events.push(step, event);
+    }
+}
