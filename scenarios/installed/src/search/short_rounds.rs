@@ -121,6 +121,8 @@ pub struct Batch<'a> {
     pub may_vary: bool,
     /// The aims of each round. If a round has several, they are crashes in the same situation.
     rounds: Vec<Vec<Aim<'a>>>,
+    /// Whether a command that works only once is expected to continue where the previous round interrupted it.
+    assumes_resuming: bool,
     /// The evidence rows that tell the coverage summary how many points exist in total.
     pub totals: Vec<Row>,
     /// The list that has the aims. It generates their coverage rows.
@@ -174,10 +176,11 @@ pub fn select_batch<'a>(
         None if shares.others_are_behind => select_from_lists(recordings, focus, &other_themes, number_in_lists),
         None => select_from_lists(recordings, focus, &themes, number_in_lists),
         Some(_) if !is_for_pass(&number) => select_from_lists(recordings, focus, &other_themes, number_in_lists),
-        Some(share @ &Share { variant, group, .. }) => {
+        Some(share @ &Share { variant, group, assumes_resuming, .. }) => {
             let list = AimList::new(recordings, focus, variant, Theme::Crashes, group);
             let totals = coverage::total_rows(recordings, variant, &list, focus);
-            Some(Batch { theme: Theme::Crashes, variant, may_vary: false, rounds: share.rounds(), totals, list })
+            let rounds = share.rounds();
+            Some(Batch { theme: Theme::Crashes, variant, may_vary: false, rounds, assumes_resuming, totals, list })
         }
     }
 }
@@ -215,7 +218,8 @@ fn select_from_lists<'a>(
         let may_vary = theme != Theme::Holds && completed_passes > 0;
 
         let rounds = aims.into_iter().map(|aim| vec![aim]).collect();
-        let batch = Batch { theme, variant, may_vary, rounds, totals, list };
+        let assumes_resuming = !completed_passes.is_multiple_of(2);
+        let batch = Batch { theme, variant, may_vary, rounds, assumes_resuming, totals, list };
         if completed_passes < PASSES_UNTIL_EXHAUSTED || earlier_plans.is_multiple_of(PASSES_UNTIL_EXHAUSTED) {
             return Some(batch);
         }
@@ -358,6 +362,11 @@ impl PlanBuilder<'_> {
         // work to do in the next one.
         let mut ordered = batch.rounds.clone();
         ordered.sort_by_key(|aims| aims[0].time_in_first_call().unwrap_or(Nanos(u64::MAX)));
+        if batch.assumes_resuming {
+            for index in (1..ordered.len()).rev() {
+                ordered[index][0] = ordered[index][0].resuming_after(&ordered[index - 1][0]);
+            }
+        }
         rounds.start(ordered[0][0].situation);
         for aims in &ordered {
             for (aim, steps) in rounds.add_round(aims) {

@@ -148,6 +148,15 @@ impl Aim<'_> {
         let index = if let Occurrence::Nth(nth) = occurrence { nth as usize - 1 } else { 0 };
         point.times.get(index).copied().filter(|_| point.is_in_first_call_only)
     }
+
+    /// Returns this aim for a command that skips the work that it did before the crash of `earlier`.
+    pub fn resuming_after(self, earlier: &Self) -> Self {
+        let Site::Point(point, Occurrence::Nth(nth)) = self.site else { return self };
+        let is_same_command = earlier.situation == self.situation && point.is_in_first_call_only;
+        let Some(crash_time) = earlier.time_in_first_call().filter(|_| is_same_command) else { return self };
+        let done = point.times.partition_point(|time| *time <= crash_time) as u64;
+        Self { site: Site::Point(point, Occurrence::Nth(nth.saturating_sub(done).max(1))), ..self }
+    }
 }
 
 impl Site<'_> {

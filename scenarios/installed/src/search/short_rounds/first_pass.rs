@@ -30,6 +30,8 @@ const DEFAULT_RUN_PLANS_MAX: usize = 20;
 pub struct Share<'a> {
     pub variant: &'a Variant,
     pub group: SituationGroup,
+    /// Whether the plan expects a command that works only once to continue where a crash interrupted it.
+    pub assumes_resuming: bool,
     aims: Vec<Aim<'a>>,
 }
 
@@ -101,6 +103,11 @@ impl<'a> FirstPass<'a> {
             aims.retain(|aim| subject.is_none_or(|subject| aim.situation == subject));
             if let Some(aims) = aims.chunks(self.share_size(index)).nth(earlier_turns as usize) {
                 shares.push(self.queues[index].share(aims.to_vec()));
+                // A recording cannot tell whether such a command starts afresh or resumes, so both get a plan.
+                let interruptions = aims.iter().filter_map(Aim::time_in_first_call).count();
+                if interruptions > 1 && points_per_round(self.queues[index].group) == 1 && shares.len() < count {
+                    shares.push(Share { assumes_resuming: true, ..self.queues[index].share(aims.to_vec()) });
+                }
             } else {
                 unfinished.remove(&index);
             }
@@ -207,7 +214,7 @@ impl<'a> FirstPass<'a> {
 impl<'a> Queue<'a> {
     /// Returns a plan's share with some of this queue's aims.
     fn share(&self, aims: Vec<Aim<'a>>) -> Share<'a> {
-        Share { variant: self.variant, group: self.group, aims }
+        Share { variant: self.variant, group: self.group, assumes_resuming: false, aims }
     }
 
     /// Whether a plan for this queue's points can also run `subject`, as each plan of that scenario must. One procedure
