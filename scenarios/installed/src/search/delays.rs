@@ -128,8 +128,6 @@ pub fn generate_test_knobs(plan: &mut Plan<Installed>, test: &Test, stream: &mut
 /// Sets the start time and the ports of a test without servers. Call it after [`generate_test_knobs`].
 pub fn generate_clock_and_ports(plan: &mut Plan<Installed>, test: &Test, stream: &mut Stream) {
     const SECOND_NS: u64 = Nanos::secs(1).0;
-    /// Midnight comes at most two to the power of this many seconds after the start.
-    const MIDNIGHT_DOUBLINGS_MAX: u64 = 7;
 
     if plan.seed.is_multiple_of(3) {
         plan.knobs.set(knobs::PORT_SEED, 1 + stream.below(knobs::SOURCE_SEEDS));
@@ -141,15 +139,47 @@ pub fn generate_clock_and_ports(plan: &mut Plan<Installed>, test: &Test, stream:
     let day_ns = knobs::DAY.0;
     let mut start_ns = stream.below(day_ns);
     // Delays after system calls would carry a case past the second before it reads the clock.
-    if plan.knobs.get(knobs::DELAY_PERCENT) == 0 && test.delay.0 >= SECOND_LEAD_NS {
+    let aligns_cases = plan.knobs.get(knobs::DELAY_PERCENT) == 0 && test.delay.0 >= SECOND_LEAD_NS;
+    if let Some(turn) = midnight_turn(plan.seed, test) {
+        let until_midnight = if aligns_cases { whole_seconds(turn, stream) } else { any_time(turn, stream) };
+        // The simulated time starts at one second.
+        start_ns = day_ns - (plan.setup.date_ns + SECOND_NS + until_midnight.0) % day_ns;
+    }
+    if aligns_cases {
         plan.knobs.set(knobs::SECOND_SEED, 1 + stream.below(knobs::SOURCE_SEEDS));
-        if stream.ratio(2, 3) {
-            // The simulated time starts at one second.
-            let seconds_max = 2 << stream.below(MIDNIGHT_DOUBLINGS_MAX);
-            let before_midnight_ns = (1 + stream.below(seconds_max)) * SECOND_NS;
-            start_ns = day_ns - (plan.setup.date_ns + before_midnight_ns) % day_ns;
-        }
         start_ns = start_ns.max(1).next_multiple_of(SECOND_NS) - SECOND_LEAD_NS;
     }
     plan.knobs.set(knobs::CLOCK_START, Nanos(start_ns));
+}
+
+/// Two out of three seeds let midnight pass during the test. Returns the number of earlier such seeds that treat the
+/// seconds in the same way, so that consecutive ones can cover all times evenly.
+fn midnight_turn(seed: u64, test: &Test) -> Option<u64> {
+    let aligns = |profile: &DelayProfile| profile.delay_percent == 0 && test.delay.0 >= SECOND_LEAD_NS;
+    let count = TEST_PROFILES.len() as u64;
+    let (cycles, position) = (seed.wrapping_sub(1) / count, (seed.wrapping_sub(1) % count) as usize);
+    let similar = |profiles: &[DelayProfile]| {
+        profiles.iter().filter(|profile| aligns(profile) == aligns(&TEST_PROFILES[position])).count() as u64
+    };
+    let number = cycles * similar(&TEST_PROFILES) + similar(&TEST_PROFILES[..position]);
+    (number % 3 != 2).then_some(number - number / 3)
+}
+
+/// Returns the time until midnight in a run in which each case starts just before a full second. The second at which
+/// the program starts comes too soon for its first case.
+fn whole_seconds(turn: u64, stream: &mut Stream) -> Nanos {
+    /// The first case gets several turns, because a plan that reruns one case has no other.
+    const SECONDS_MAX: [u64; 10] = [1, 2, 1, 4, 1, 8, 32, 0, 16, 256];
+
+    let seconds_max = SECONDS_MAX[turn as usize % SECONDS_MAX.len()];
+    Nanos::secs(stream.range(seconds_max.div_ceil(2)..=seconds_max))
+}
+
+/// Returns the time until midnight in any other run. The ranges cover the durations of tests on a logarithmic scale,
+/// and the first ones are far apart.
+fn any_time(turn: u64, stream: &mut Stream) -> Nanos {
+    const MILLISECONDS_MAX: [u64; 14] = [256, 1024, 64, 4096, 16, 512, 16_384, 128, 2048, 32, 8192, 65_536, 8, 262_144];
+
+    let longest = Nanos::millis(MILLISECONDS_MAX[turn as usize % MILLISECONDS_MAX.len()]);
+    Nanos(stream.range(longest.0 / 2..=longest.0))
 }
