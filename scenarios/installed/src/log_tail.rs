@@ -24,7 +24,7 @@ use serde_json::Value;
 
 use self::classify::{contains_any, is_source_location, reports_fatal_error};
 pub use self::{
-    cases::{PytestSummary, cases_run, failed_cases},
+    cases::{PytestSummary, cases_run, count_in_summary, failed_cases},
     classify::{is_setup_mistake, may_be_setup_mistake, reports_error, suggests_root_problem},
     crash_report::{CrashReport, CrashReportParser, names_network_error},
     files::file_clause,

@@ -13,6 +13,7 @@
 //! | `results` | decides from those outcomes and the exit statuses what failed |
 //! | `report` | holds that conclusion, and selects the output to show for a failure |
 //! | `python_frames` | finds the project's source lines in Python's stacks |
+//! | `scripts` | follows the runners inside a script |
 //! | `selection` | makes a runner run only some cases, or shuffle them |
 //! | `summaries` | spots a failure in the output of a runner that could not be asked for results |
 
@@ -23,6 +24,7 @@ mod nesting;
 pub mod python_frames;
 mod report;
 mod results;
+mod scripts;
 mod selection;
 mod summaries;
 mod tap;
@@ -110,6 +112,11 @@ pub struct Runner {
     /// Whether the reports alone decide the result, which is the case if the user names them with `results`. A retried
     /// case or an incomplete report then counts as a failure, even with exit status 0.
     ignores_status: bool,
+    /// Whether its test programs write TAP to a pipe or a file, where only the shim sees each result arrive.
+    has_tap_writes: bool,
+    /// Whether its cases share a process, so that Reenact must read each of its lines at once to renew their budget of
+    /// delays. This does not apply to the runners whose announcements the shim knows.
+    needs_prompt_reads: bool,
 }
 
 /// A build tool with which Reenact compiles a test's programs on the host, so that only those run in the simulation.
@@ -137,6 +144,8 @@ const UNKNOWN_RUNNER: Runner = Runner {
     reports_ends: true,
     always_reports: false,
     ignores_status: false,
+    has_tap_writes: false,
+    needs_prompt_reads: false,
 };
 
 /// The default field values for test runners that report their cases without Reenact's Python plugin.
@@ -166,6 +175,7 @@ const RUNNERS: [Runner; 8] = [
         fail_fast_options: &["--fail-fast"],
         reports_ends: true,
         failure_statuses: &[101],
+        needs_prompt_reads: true,
         ..RUNNER_DEFAULTS
     },
     Runner {
@@ -224,6 +234,7 @@ const RUNNERS: [Runner; 8] = [
         find: |words| find_program(words, &["prove"]),
         variables: r#"PERL_TEST_HARNESS_DUMP_TAP="$REENACT_RESULTS/reports""#,
         parse_line: lines::parse_prove,
+        has_tap_writes: true,
         failure_statuses: &[1],
         ..RUNNER_DEFAULTS
     },

@@ -261,7 +261,7 @@ impl Planner {
         if let Some(test) = self.system.standalone_test() {
             let mut plan = Plan::new(scenario, seed, self.pick_choices(root, None));
             if test.shuffles {
-                plan.knobs.set(knobs::SHUFFLE_SEED, 1 + root.split("shuffle").stream().below(knobs::SOURCE_SEEDS));
+                plan.knobs.set(knobs::SHUFFLE_SEED, crate::spec::test::shuffle_seed(scenario, seed));
             }
             delays::generate_test_knobs(&mut plan, test, &mut root.split("delays").stream());
             delays::generate_clock_and_ports(&mut plan, test, &mut root.split("sources").stream());

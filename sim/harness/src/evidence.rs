@@ -113,6 +113,10 @@ pub enum Row {
     /// A program logged a message that even a short summary must quote, such as the reason for an excused exit.
     #[doc(hidden)]
     Notice(Term),
+    /// The first term names an obligation that two runs with different values meet, such as a shuffle. The second gives
+    /// the reason if all have the same. The number is a hash of this run's value.
+    #[doc(hidden)]
+    Varies(Term, Term, u8),
 }
 
 /// How a client operation ended.

@@ -14,6 +14,9 @@ use crate::{
     evidence::{self, Row, Term},
 };
 
+/// Fewer runs with the same value do not show that it cannot vary.
+const EQUAL_RUNS_MIN: u64 = 3;
+
 /// Whether one run met an obligation: something that the system file declares, and that at least one run must exercise.
 /// This type is for systems that describe obligations in plain text. Each string gives the reason and a remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,10 +124,26 @@ struct RankedEvidence<'a> {
 /// Those that cannot be met come first, then the unmet ones, and then the met ones.
 pub(crate) fn from_evidence(system: &AnySystem, evidence: &evidence::Evidence) -> Vec<Obligation> {
     let mut strongest: BTreeMap<String, RankedEvidence<'_>> = BTreeMap::new();
+    let mut runs_by_varying_term: BTreeMap<&Term, u64> = BTreeMap::new();
     for (row, runs) in evidence.rows() {
+        if let Row::Varies(term, ..) = row {
+            *runs_by_varying_term.entry(term).or_default() += runs;
+        }
+    }
+
+    for (row, mut runs) in evidence.rows() {
         let (state, term, why) = match row {
+            Row::Varies(term, ..) if runs < runs_by_varying_term[term] => {
+                runs = runs_by_varying_term[term];
+                (ObligationState::Met, term, String::new())
+            }
+            Row::Varies(term, why, _) if runs < EQUAL_RUNS_MIN => {
+                (ObligationState::Unmet, term, system.describe_term(why))
+            }
             Row::Met(term) => (ObligationState::Met, term, String::new()),
-            Row::Against(term, why) => (ObligationState::CannotBeMet, term, system.describe_term(why)),
+            Row::Against(term, why) | Row::Varies(term, why, _) => {
+                (ObligationState::CannotBeMet, term, system.describe_term(why))
+            }
             Row::Lacking(term, why) => (ObligationState::Unmet, term, system.describe_term(why)),
             _ => continue,
         };

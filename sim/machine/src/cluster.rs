@@ -23,6 +23,7 @@
 //! | `programs`, `forks` | start programs, and report their exits |
 //! | `processes` | signals, kills and pauses processes |
 //! | `dispatch` | reads the shim's log of what programs did, and passes each entry on |
+//! | `executions` | lists the commands that a test executes |
 //! | `notes` | collects the lines that programs write to `/machine/notes` |
 //! | `watches` | stops the run right after file operations, messages and output |
 //! | `function_entries` | stops the run at function entries, or counts them |
@@ -42,6 +43,7 @@ mod call_log;
 mod counter;
 mod delays;
 mod dispatch;
+mod executions;
 mod failable_calls;
 mod faults;
 mod file_names;
@@ -80,6 +82,8 @@ use std::{
 
 use seeds::Seed;
 
+#[doc(hidden)]
+pub use self::executions::Execution;
 pub(crate) use self::limits::table_full_error;
 pub use self::{
     delays::Delay,
@@ -160,6 +164,7 @@ pub struct Cluster {
     real_etc: RealEtc,
     /// The processes that died of a signal since the last call of [`Cluster::take_deaths`].
     deaths: Vec<Death>,
+    executions: Vec<Execution>,
     /// The lines that programs wrote to [`NOTES`].
     notes: notes::Notes,
     /// The root directories, initial files and shared volumes of the machines that run container images.
@@ -227,6 +232,7 @@ impl Cluster {
             here_in_tmp,
             real_etc: machine.real_etc,
             deaths: Vec::new(),
+            executions: Vec::new(),
             notes: notes::Notes::default(),
             roots: roots::Roots::default(),
             workspaces: workspaces::Workspaces::default(),

@@ -2,12 +2,18 @@
 //!
 //! The chance of a delay starts afresh with each case. Some runs also start each case just before a full second, and
 //! let that second begin after one of the case's clock reads. The harness learns about cases too late for either, so
-//! the shim recognises the writes with which runners announce them.
+//! the shim recognises the writes with which runners announce them. It also recognises TAP that goes to a pipe or a
+//! file. The harness reports the boundaries that it reads in other runners' output.
 
 use crate::{
     calls::time,
     counter,
-    kernel::{delays::SECOND_LEAD_NS, random::Random, sources::split},
+    kernel::{
+        delays::SECOND_LEAD_NS,
+        random::Random,
+        record::{EXECUTED, Kind},
+        sources::split,
+    },
     prelude::*,
 };
 
@@ -31,7 +37,13 @@ pub fn after_call(task: &mut Task, result: Result) {
     if !task.delays.cases.are_followed || task.number() != __NR_write {
         return;
     }
-    let Some(approach) = result.ok().and_then(|length| announcement(task, length)) else { return };
+    let Ok(length) = result else { return };
+    // A TAP line may be one assertion among many, so the clock must not move for it.
+    if task.delays.cases.has_tap_writes && is_tap_result(task, length) {
+        let now_ns = task.now_ns();
+        return task.delays.cases.add_boundary(now_ns);
+    }
+    let Some(approach) = announcement(task, length) else { return };
     task.delays.cases.started += 1;
     task.delays.cases.clock_reads = 0;
     counter::preemption::on_case_start(task);
@@ -78,6 +90,23 @@ fn announcement(task: &Task, length: usize) -> Option<Approach> {
     }
 }
 
+/// Checks whether the `length` bytes that the current call wrote have a line such as `ok 7`. A socket's do not count,
+/// because a server may answer in that way.
+fn is_tap_result(task: &Task, length: usize) -> bool {
+    let [fd, address, ..] = task.arguments();
+    let mut buffer = [0; ANNOUNCEMENT_BYTES_MAX];
+    let text = &mut buffer[..length.min(ANNOUNCEMENT_BYTES_MAX)];
+    // SAFETY: the program passed this buffer.
+    if unsafe { Ptr::<u8>::from_address(address) }.read(text).is_err() {
+        return false;
+    }
+    let is_result = |line: &[u8]| {
+        let line = line.trim_ascii_start();
+        matches!(line.strip_prefix(b"not ").unwrap_or(line), [b'o', b'k', b' ', b'0'..=b'9' | b'-', ..])
+    };
+    text.split(|byte| *byte == b'\n').any(is_result) && real::fstat(Fd(fd as i32)).is_ok_and(|file| !file.is(S_IFSOCK))
+}
+
 /// If a second is about to end, may let the thread's work after its read of the wall clock last until then. Otherwise
 /// two reads would hardly ever see different seconds, because most computation takes no simulated time.
 pub fn after_wall_clock_read(task: &mut Task) {
@@ -97,4 +126,29 @@ pub fn after_wall_clock_read(task: &mut Task) {
 /// the actual start, so that an experiment can move the wall clock without changing when anything happens.
 fn until_second_ns(task: &Task) -> u64 {
     SECOND_NS - (task.now_ns() + task.delays.cases.stepped_ns + SECOND_NS - SECOND_LEAD_NS) % SECOND_NS
+}
+
+/// Tells the harness which command a process of a user's test is about to execute, so that it can recognise a runner
+/// inside a script.
+#[inline(never)]
+pub fn note_command(task: &mut Task, arguments: Ptr<Ptr<u8>>) {
+    const COMMAND_BYTES_MAX: usize = 1024;
+
+    if !task.outside.test.runs_test(task.kernel.schedule.host()) {
+        return;
+    }
+    let pid = task.process().pid;
+    let parent_slot = task.process().parent as usize;
+    let parent = task.schedule().processes.get(parent_slot).map_or(0, |parent| parent.pid);
+    let mut command = [0; COMMAND_BYTES_MAX];
+    let mut length = real::format(&mut command, format_args!("{pid} {parent}")).count_bytes() + 1;
+
+    let mut buffer = [0; PATH_MAX];
+    for argument in (0..).map_while(|index| arguments.element(index).load().ok().filter(|word| !word.is_null())) {
+        let Ok(word) = argument.read_c_str(&mut buffer) else { break };
+        let Some(space) = command.get_mut(length..=length + word.len()) else { break };
+        space[..word.len()].copy_from_slice(word);
+        length += space.len();
+    }
+    record::push_without_mmap_check(task, Kind::Note, record::NO_FIELDS, &[EXECUTED.as_bytes(), &command[..length]]);
 }

@@ -98,7 +98,7 @@ pub struct Args {
     /// Runs the test as root, with an empty home directory and only the variables that locate programs
     #[arg(long)]
     isolated: bool,
-    /// Timeout in simulated time; in Python, Go and Rust, it restarts with each case [default: 15m]
+    /// Timeout in simulated time; it restarts with each case that the runner reports [default: 15m]
     #[arg(long, value_name = "TIME")]
     timeout: Option<Nanos>,
     /// Maximum delay of a thread, as on a busy host [default: 300ms]

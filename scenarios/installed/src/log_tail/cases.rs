@@ -99,7 +99,7 @@ pub fn cases_run(lines: &[&str]) -> Option<u64> {
 
 /// Returns the number of passed and failed cases in one summary line from Node.js, unittest, libtest or pytest. Returns
 /// `None` for any other line.
-fn count_in_summary(line: &str) -> Option<u64> {
+pub fn count_in_summary(line: &str) -> Option<u64> {
     let words = summary_words(line);
     match words[..] {
         ["#" | "ℹ", "pass" | "fail", number] | ["Ran", number, "test" | "tests", "in", _] => number.parse().ok(),

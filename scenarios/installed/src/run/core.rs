@@ -70,6 +70,8 @@ pub struct Core<'a> {
     pub journal: Journal,
     /// The callbacks of a recording run, which see each event from the fault phase on. `None` in any other run.
     pub observer: Option<Observer<'a>>,
+    /// Whether programs wait after each output until the run has read it.
+    pub watches_all_output: bool,
     phase: Phase,
     /// The simulated time at which the fault phase began, or 0 before that.
     faults_began_ns: u64,
@@ -135,6 +137,7 @@ impl<'a> Core<'a> {
             obligations: ObligationTracker::new(system),
             journal: Journal::new(is_for_report),
             observer: None,
+            watches_all_output: false,
             phase: Phase::Start,
             faults_began_ns: 0,
             healed_ns: 0,

@@ -51,6 +51,12 @@ pub struct Cases {
     pub has_go_markers: bool,
     /// How often each name has occurred in JUnit and TAP reports, where names need not be unique.
     name_counts: BTreeMap<String, u64>,
+    /// Whether a line has started a case that the shim did not notice.
+    has_boundary: bool,
+    /// A hash of the order in which the outermost cases started.
+    pub order_hash: u64,
+    /// Whether other processes collected the cases, so that Reenact's plugin could not arrange them.
+    pub has_workers: bool,
 }
 
 /// Numbers the invocations of a test runner within one command. A pass in one invocation says nothing about a case with
@@ -88,6 +94,21 @@ impl Cases {
                 self.resolve_by_retry(group);
             }
         }
+    }
+
+    /// Notes that the current line starts a case.
+    pub fn mark_boundary(&mut self) {
+        self.has_boundary = true;
+    }
+
+    /// Returns whether a line has started a case since the last call.
+    pub fn take_boundary(&mut self) -> bool {
+        std::mem::take(&mut self.has_boundary)
+    }
+
+    /// Adds a case to `order_hash`.
+    pub fn note_turn(&mut self, name: &str) {
+        self.order_hash = xxhash_rust::xxh3::xxh3_64_with_seed(name.as_bytes(), self.order_hash);
     }
 
     /// Returns the state of a case's unresolved failure in the current invocation of the runner, if it has one.

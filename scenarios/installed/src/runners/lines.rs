@@ -33,7 +33,11 @@ pub fn parse_hook_event(cases: &mut Cases, line: &str) {
         "begin" => cases.begin_invocation(),
         "stopped" => cases.is_cut_short = true,
         "names" => cases.nesting.insert(&name, fields.collect()),
-        "start" => cases.start(&name),
+        "workers" => cases.has_workers = true,
+        "start" => {
+            cases.note_turn(&name);
+            cases.start(&name);
+        }
         "end" => cases.end(&name),
         "passed" => cases.record_outcome(&name, Passed),
         "skipped" => cases.record_outcome(&name, Skipped),
@@ -70,6 +74,9 @@ pub fn parse_go(cases: &mut Cases, line: &str) -> Option<String> {
     match words[..] {
         ["===", event @ ("RUN" | "CONT" | "NAME" | "PAUSE"), case] => {
             let name = full_name(case);
+            if event == "RUN" && !case.contains('/') {
+                cases.note_turn(&name);
+            }
             match event {
                 "PAUSE" => cases.end(&name),
                 "NAME" => {}
@@ -149,6 +156,8 @@ pub fn parse_libtest(cases: &mut Cases, line: &str) -> Option<String> {
 
     let outcome = match (kind.as_str(), event.as_str()) {
         ("test", "started") => {
+            cases.note_turn(&name);
+            cases.mark_boundary();
             cases.start(&name);
             None
         }
@@ -197,7 +206,10 @@ pub fn parse_nextest(cases: &mut Cases, line: &str) -> Option<String> {
     if line.starts_with('{') {
         // Hide the events, because the status lines already tell the user the same. A line that comes back unchanged
         // was not an event.
-        return parse_libtest(cases, line).filter(|text| text == line);
+        let text = parse_libtest(cases, line);
+        // These events come too late to be boundaries.
+        cases.take_boundary();
+        return text.filter(|text| text == line);
     }
 
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -206,7 +218,9 @@ pub fn parse_nextest(cases: &mut Cases, line: &str) -> Option<String> {
     {
         let (package, target) = program.split_once("::").unwrap_or((program, program));
         let name = format!("{} {case}", rust_program_name(package, target.trim_start_matches("bin/")));
-        if status == "SLOW" && duration.starts_with("[>") {
+        if matches!(status, "PASS" | "FAIL" | "LEAK") {
+            cases.mark_boundary();
+        } else if status == "SLOW" && duration.starts_with("[>") {
             cases.start(&name);
         } else if status == "TIMEOUT" {
             cases.abnormal_exits.insert(name, TestFailureKind::Hangs);
@@ -226,6 +240,7 @@ pub fn parse_ctest(cases: &mut Cases, line: &str) -> Option<String> {
         ["Start", number] if number.parse::<u64>().is_ok() => {
             let name = rest.trim_end();
             cases.nesting.insert(name, vec![name.to_owned()]);
+            cases.mark_boundary();
             cases.start(name);
         }
         [.., "Test", number] if number.starts_with('#') => {
@@ -264,7 +279,8 @@ pub fn parse_maven(cases: &mut Cases, line: &str) -> Option<String> {
     match words[..] {
         // Tests print to the same output. Old releases of Surefire print no log level.
         ["Running", class] if is_class_name(class) && (line.starts_with("[INFO]") || class.contains('.')) => {
-            cases.start(class)
+            cases.mark_boundary();
+            cases.start(class);
         }
         ["Tests", "run:", .., "in", class] => cases.end(class),
         // Maven skips the modules that come after a failed one.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use harness::cases::{CaseOutcome, TestCase};
 
-use super::ResultsError;
+use super::{ResultsError, scripts::ScriptCases};
 use crate::{facts::TestFailure, spec::secrets::Mask};
 
 /// The number of lines in each of the two excerpts from a failed test's output: one around the failed case, and one at
@@ -31,6 +31,12 @@ pub struct TestReport {
     pub is_cut_short: bool,
     /// The reason why these results cannot be trusted, such as a malformed report file.
     pub problem: Option<ResultsError>,
+    /// Whether the runners inside a script ran any case.
+    pub script_cases: ScriptCases,
+    /// A hash of the order in which the cases started.
+    pub order_hash: u64,
+    /// Whether pytest-xdist collected the cases, so that Reenact could not arrange them.
+    pub has_workers: bool,
     /// Whether one of the test's programs was still running when the time was up.
     pub(super) has_hung: bool,
     /// The lines of output from each part of the test, which is a compiled test program or the user's whole command.
@@ -42,7 +48,8 @@ pub struct TestReport {
 impl TestReport {
     /// Returns the number of test cases that were not skipped, or `None` if the runner does not report its cases.
     pub fn cases_run(&self) -> Option<usize> {
-        Some(self.cases.as_ref()?.iter().filter(|case| case.outcome != CaseOutcome::Skipped).count())
+        let Some(cases) = &self.cases else { return self.script_cases.is_empty.then_some(0) };
+        Some(cases.iter().filter(|case| case.outcome != CaseOutcome::Skipped).count())
     }
 
     /// Whether one of the test's programs was still running when the time was up.

@@ -18,7 +18,7 @@ use harness::{
 
 use super::{
     HOOK_EVENTS_FILE, REPORTS_DIRECTORY, Runner, TAP_IN_OUTPUT, TestCommands, TestPart, TestReport, cases::Cases,
-    junit, lines, nesting::Nesting, summaries, tap, without_colours,
+    junit, lines, nesting::Nesting, scripts::ScriptRunners, summaries, tap, without_colours,
 };
 use crate::{
     facts::{ProcessStatus, TestFailure, TestFailureKind, frozen},
@@ -55,6 +55,11 @@ pub struct ResultCollector {
     runner: &'static Runner,
     /// Whether the test prints its results as TAP to its output.
     has_tap_output: bool,
+    /// Whether the report files that the user named may be TAP, which then grows with each case.
+    may_have_tap_files: bool,
+    script_runners: ScriptRunners,
+    /// Whether a line has started or ended a case since [`Self::take_boundary`] was called.
+    has_boundary: bool,
     /// See [`TestCommands::guesses_nesting`].
     guesses_nesting: bool,
     /// One entry for each part of the [`TestCommands`], in the same order.
@@ -85,7 +90,39 @@ impl ResultCollector {
         let (runner, _) = Runner::detect(test);
         let parts = commands.parts.iter().map(|part| PartState::new(part, runner)).collect();
         let has_tap_output = runner.ignores_status && test.results.as_deref() == Some(TAP_IN_OUTPUT);
-        Self { runner, has_tap_output, guesses_nesting: commands.guesses_nesting, parts }
+        let names_files = |pattern: &str| pattern != TAP_IN_OUTPUT && !pattern.ends_with(".xml");
+        Self {
+            runner,
+            has_tap_output,
+            may_have_tap_files: runner.ignores_status && test.results.as_deref().is_some_and(names_files),
+            script_runners: ScriptRunners::default(),
+            has_boundary: false,
+            guesses_nesting: commands.guesses_nesting,
+            parts,
+        }
+    }
+
+    /// Whether the output must reach [`Self::push_line`] before the test continues.
+    pub fn needs_prompt_reads(&self) -> bool {
+        self.has_tap_output || self.runner.needs_prompt_reads
+    }
+
+    /// Whether the test writes TAP that does not appear in its output at once.
+    pub fn has_tap_writes(&self) -> bool {
+        self.runner.has_tap_writes || self.may_have_tap_files || self.script_runners.has_tap_writers()
+    }
+
+    /// Notes that the process `pid` executes the command `words`. It matters unless the command itself is a runner that
+    /// always reports its cases.
+    pub fn add_execution(&mut self, pid: u32, parent_pid: u32, words: &[String]) {
+        if self.runner.is_script() || self.runner.ignores_status {
+            self.script_runners.add_execution(pid, parent_pid, words);
+        }
+    }
+
+    /// Returns whether a line has started or ended a case since the last call.
+    pub fn take_boundary(&mut self) -> bool {
+        std::mem::take(&mut self.has_boundary)
     }
 
     /// Notes that the test program or command with index `part` started. From here on, it counts as hanging unless it
@@ -100,9 +137,12 @@ impl ResultCollector {
         let PartState { cases, output, is_single_case, .. } = &mut self.parts[part];
         let parse_line = if *is_single_case { lines::pass_through } else { self.runner.parse_line };
         let old_len = output.len();
-        if let Some(text) = parse_line(cases, &without_colours(line)) {
+        let line = without_colours(line);
+        if let Some(text) = parse_line(cases, &line) {
             output.extend(text.split('\n').map(str::to_owned));
         }
+        self.has_boundary |= cases.take_boundary() || self.has_tap_output && tap::is_result(&line);
+        self.has_boundary |= self.script_runners.push_line(&line);
         &output[old_len..]
     }
 
@@ -129,6 +169,11 @@ impl ResultCollector {
             let failures = if part.has_started { part.collect_failures(runner, time_limit) } else { Vec::new() };
             part.merge_outcomes_into(&mut outcomes, runner);
             has_reported_cases |= part.reports_cases(runner);
+            report.order_hash = report.order_hash.rotate_left(1) ^ part.cases.order_hash;
+            report.has_workers |= part.cases.has_workers;
+            if !runner.always_reports {
+                report.script_cases = self.script_runners.conclude(&part.output);
+            }
 
             let has_failed = |name: &String| failures.iter().any(|failure| failure.case.as_ref() == Some(name));
             report.retried.extend(part.cases.retried.iter().filter(|name| !has_failed(name)).cloned());

@@ -64,6 +64,13 @@ impl Selector {
         }
     }
 
+    /// Makes a Python runner report it if its cases cannot be shuffled.
+    pub fn verify_shuffle(self, commands: &mut TestCommands) {
+        if self == Self::Python {
+            commands.python_selection += concat!(include_str!("workers.py"), "\nreport_workers()\n");
+        }
+    }
+
     /// Returns the names by which a compiled program knows its share of `cases`. A Go subtest selects its whole
     /// top-level test, because subtests often build on each other.
     fn local_names<'a>(self, part: &TestPart, cases: &'a [String]) -> Vec<&'a str> {

@@ -74,6 +74,11 @@ pub fn parse(cases: &mut Cases, file: &str, tap: &str) -> bool {
     !has_bailed_out && planned_count.map_or(!needs_plan, |planned| planned == top_level_count)
 }
 
+/// Whether a line gives the result of a case.
+pub fn is_result(line: &str) -> bool {
+    parse_test_point(line.trim(), 0).is_some()
+}
+
 /// Tracks whether a TAP line is inside a YAML diagnostics block. `open` is the indentation of the block that was open
 /// before the line, if any. Returns the indentation of the block that is open after it. An indented `---` begins a
 /// block. A matching `...`, or any line that is indented less, ends it.

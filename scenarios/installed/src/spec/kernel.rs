@@ -32,6 +32,9 @@ const RELEASE_0_5_0_KERNEL: u32 = Fix::EpollWakes.version();
 /// The newest kernel version that release 0.6.0 could simulate.
 const RELEASE_0_6_0_KERNEL: u32 = 3;
 
+/// The newest kernel version that release 0.7.0 could simulate.
+const RELEASE_0_7_0_KERNEL: u32 = 4;
+
 /// Returns the kernel version of a plan that a release up to 0.5.0 saved without a `kernel` key.
 fn infer_version_from_knobs(plan_knobs: &Knobs) -> u32 {
     let has_both_fixes = plan_knobs.get(knobs::NAME_SERVER) && plan_knobs.get(knobs::EPOLL_WAKES);
@@ -95,6 +98,16 @@ pub fn has_separate_streams(plan_knobs: &Knobs) -> bool {
 /// knobs.
 pub fn follows_cases(plan: &Plan<Installed>) -> bool {
     plan.setup.standalone_test().is_some() && has_separate_streams(&plan.knobs)
+}
+
+/// Whether the plan follows the cases of all runners whose results arrive one by one.
+pub fn follows_all_cases(plan: &Plan<Installed>) -> bool {
+    follows_cases(plan) && version(&plan.knobs) >= Fix::CaseBoundaries.version()
+}
+
+/// Whether a run reports the order of its cases, to show that `shuffle` works. That adds code to the Python plugin.
+pub fn verifies_shuffles(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_7_0_KERNEL
 }
 
 /// Whether a check repeats its `dump` and `ready` commands only for the machines that have not answered correctly.

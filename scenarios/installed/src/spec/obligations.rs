@@ -64,6 +64,7 @@ impl Obligation {
             | ObligationKind::OwnTest
             | ObligationKind::Recording
             | ObligationKind::Situation => UnmetReason::NotReached,
+            ObligationKind::Shuffle => UnmetReason::SameOrder,
             ObligationKind::Admin => UnmetReason::NotFinished,
             ObligationKind::Invariant if self.qualifier == Property::NeverFalls.as_str() => UnmetReason::NoTwoNumbers,
             ObligationKind::Invariant if self.qualifier == Property::EqualAtRest.as_str() => UnmetReason::NoTwoAnswers,

@@ -73,6 +73,8 @@ terms! {
         CheckUnderFaults "test" "the test under faults",
         /// The user's test command in `[test]` exited.
         OwnTest "own-test" "the test",
+        /// Two seeds ran the test's cases in different orders.
+        Shuffle "shuffle" "other orders of the cases",
         /// The last step of this admin table succeeded.
         Admin "admin" "the admin table `{0}`",
         /// The invariant returned enough output to check this property, such as two numbers for `never-falls`.
@@ -172,6 +174,10 @@ terms! {
         RecordingCut "recording-cut" "its recording run ended early, with `{0}`",
         NothingToFocus "nothing-to-focus"
             "it matches no admin table, situation or allowed fault, and no file or function that a recording run used",
+        SameOrder "same-order"
+            "no two seeds ran them in different orders; `shuffle` needs several seeds, several cases in one program, \
+             and no plugin or option that sorts them",
+        XdistWorkers "xdist-workers" "the workers of pytest-xdist cannot be shuffled; add `-n0` to the command",
         FewMachines "few-machines" "it needs more machines",
         NoKey "no-key" "no node sets `{0}`; add it, or remove this fault",
     }
@@ -191,6 +197,7 @@ terms! {
         RepeatedJob "repeated-job" "whether `{0}` stays up (it opens no port and exits with 0, so it counts as a job)",
         NoCases "no-cases"
             "individual test cases (Reenact saw only the exit status; point `results` at the JUnit or TAP output)",
+        IdleRunner "idle-runner" "the cases of `{0}` (it ran none)",
         NoClient "no-client" "the data (the system file has no client)",
         NoOperations "no-operations" "the data (the client prints no operations, so only its own checks count)",
         NoWrites "no-writes" "writes (the client makes none)",

@@ -253,6 +253,18 @@ pub fn parse_known_entries(test: Option<&Test>, entries: &[String]) -> Vec<Known
     }
 }
 
+/// Returns the `shuffle-seed` that random plans use for this scenario and seed.
+pub fn shuffle_seed(scenario: &str, seed: u64) -> u64 {
+    1 + harness::Seed::new(seed).split(scenario).split("shuffle").stream().below(knobs::SOURCE_SEEDS)
+}
+
+/// Whether a plan asks for an order of all cases that other seeds do not share. Reruns of a failure keep its order.
+pub fn has_own_shuffle(plan: &Plan<Installed>) -> bool {
+    plan.setup.test.as_ref().is_some_and(|test| test.rerun.cases.is_empty())
+        && plan.knobs.get(knobs::SHUFFLE_SEED) == shuffle_seed(&plan.scenario, plan.seed)
+        && super::kernel::verifies_shuffles(&plan.knobs)
+}
+
 /// Joins a program and its arguments into a shell command line, quoting each word as needed.
 pub fn shell_join(words: &[String]) -> String {
     words.iter().map(|argument| word(Path::new(argument))).collect::<Vec<_>>().join(" ")

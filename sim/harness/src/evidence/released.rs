@@ -184,6 +184,7 @@ fn legacy_key(system: &AnySystem, row: &Row) -> Option<String> {
         | Row::Late(_)
         | Row::Reported(..)
         | Row::Notice(_)
+        | Row::Varies(..)
         | Row::Known(_) => {
             return None;
         }

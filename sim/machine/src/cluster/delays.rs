@@ -53,6 +53,18 @@ impl Cluster {
         cases.turn_seed = turn_seed;
     }
 
+    /// Notes that a test's output shows the start or the end of a case at `at_ns`.
+    #[doc(hidden)]
+    pub fn add_case_boundary(&mut self, at_ns: u64) {
+        self.memory.delays().cases.add_boundary(at_ns);
+    }
+
+    /// From now on, treats each TAP result that a process writes to a pipe or a file as the end of a case.
+    #[doc(hidden)]
+    pub fn follow_tap_writes(&mut self) {
+        self.memory.delays().cases.has_tap_writes = true;
+    }
+
     /// Returns the simulated time at which the latest test case started, or zero if none was seen.
     #[doc(hidden)]
     pub fn last_case_start_ns(&mut self) -> u64 {

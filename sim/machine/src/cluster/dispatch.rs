@@ -4,7 +4,7 @@
 //! note is either text that a program wrote to [`NOTES`](super::NOTES), or a report from the shim itself, which has a
 //! prefix that identifies its kind.
 
-use super::{CallAttempt, Cluster, Death, Delay, Event, Happened, HostId, Message};
+use super::{CallAttempt, Cluster, Death, Delay, Event, Execution, Happened, HostId, Message};
 use crate::{
     disk::Timed,
     kernel::{
@@ -83,6 +83,10 @@ impl Cluster {
         }
         if let Some(message) = Message::from_note(note, host) {
             self.watch_reports.messages.push(message);
+            return;
+        }
+        if let Some(execution) = Execution::from_note(note) {
+            self.executions.push(execution);
             return;
         }
         if let Some(inode) = note.strip_prefix(FAILED_SYNC_NOTE_PREFIX).and_then(|number| number.parse().ok()) {

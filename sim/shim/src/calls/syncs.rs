@@ -55,7 +55,14 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     let stat = real::fstat(fd)?;
     if !record::is_on_disk(task, &stat) {
         // A real sync would take real time, and means nothing for files outside the simulated disk.
-        return if stat.is(S_IFREG) || stat.is(S_IFDIR) { Ok(()) } else { Err(EINVAL) };
+        if !stat.is(S_IFREG) && !stat.is(S_IFDIR) {
+            return Err(EINVAL);
+        }
+        if has_slow_mounts(task) {
+            let has_work = true;
+            record::wait_for_sync(task, has_work);
+        }
+        return Ok(());
     }
     let inode = stat.st_ino;
 
@@ -80,6 +87,12 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     };
     record::push(task, kind, fields, &[]);
     Ok(())
+}
+
+/// Whether syncs outside the simulated disk take as long as those on it. They do for a test, because the size of its
+/// project and `TMPDIR` decide where its files are.
+pub fn has_slow_mounts(task: &Task) -> bool {
+    task.outside.test.runs_test(task.kernel.schedule.host()) && task.has_fix(Fix::VariedMounts)
 }
 
 /// Notes that a sync of a file failed, so that each of its open descriptors reports the error once. `reporter` is the

@@ -8,7 +8,7 @@ use core::{arch::naked_asm, sync::atomic::Ordering::Relaxed};
 
 use super::{futex, lookups, maps, permissions};
 use crate::{
-    breakpoints, counter,
+    breakpoints, cases, counter,
     kernel::schedule::{Key, State, Wait, WaitKind},
     prelude::*,
     start::{STACK_BYTES, STACKS},
@@ -216,11 +216,12 @@ fn clone_copying_memory(task: &mut Task, slot: u32, request: CloneArgs) -> Resul
 
 /// Forwards `execve`. The harness first attaches to this thread with `ptrace`, so that it can load the shim into the
 /// new program.
-pub fn execve(task: &mut Task, path: Ptr<u8>) -> Result {
+pub fn execve(task: &mut Task, path: Ptr<u8>, arguments: Ptr<Ptr<u8>>) -> Result {
     permissions::check_path_access(task, Path::cwd(path), X_OK)?;
     task.identity().keeps_rights = false;
     maps::record_changes(task);
     call_log::note_executed(task, path);
+    cases::note_command(task, arguments);
     let process = task.schedule().process();
     crash_handlers::check_process(task, process);
     turn::announce_execve(task);

@@ -5,7 +5,7 @@
 
 use core::ops::Range;
 
-use super::{maps, net, overlays, reads, space, unix};
+use super::{maps, net, overlays, reads, space, syncs, unix};
 use crate::{kernel::record::Kind, prelude::*};
 
 pub fn write(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
@@ -115,8 +115,13 @@ fn write_regular_file(
         return Ok(0);
     }
     space::count_written(task, count as u64);
+    let is_durable = |status: u32| status & O_DSYNC != 0 || flags & (RWF_DSYNC | RWF_SYNC) != 0;
     if !is_on_disk {
         overlays::touch(task, || Ok(*stat));
+        if task.kernel.pace.sync_ns > 0 && syncs::has_slow_mounts(task) && is_durable(real::status_flags(fd)?) {
+            let has_work = true;
+            record::wait_for_sync(task, has_work);
+        }
         return Ok(count);
     }
 
@@ -127,7 +132,7 @@ fn write_regular_file(
         Some(offset) => offset + count,
         None => real::file_offset(fd)?,
     };
-    let is_durable = status & O_DSYNC != 0 || flags & (RWF_DSYNC | RWF_SYNC) != 0;
+    let is_durable = is_durable(status);
     record::file_metadata(task, stat.st_ino).size = stat.st_size.max(end as u64);
     record_write(task, stat.st_ino, end - count..end, is_durable, buffers)?;
     record::touch(task, stat.st_ino, Changed::Contents);

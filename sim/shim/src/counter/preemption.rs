@@ -70,11 +70,13 @@ pub struct ProcessPreemption {
     stalled_until_ns: u64,
     /// The number of system calls that would make up for the gaps so far.
     debt: u64,
+    /// The number of the test case that `debt` belongs to.
+    case: u64,
 }
 
 impl ProcessPreemption {
     pub const NEW: Self =
-        Self { first_thread: 0, others_busy_until_ns: 0, stalled_at_ticks: 0, stalled_until_ns: 0, debt: 0 };
+        Self { first_thread: 0, others_busy_until_ns: 0, stalled_at_ticks: 0, stalled_until_ns: 0, debt: 0, case: 0 };
 }
 
 /// One thread's state for preemption. A zeroed value is valid.
@@ -174,6 +176,11 @@ pub fn on_case_start(task: &mut Task) {
 
 /// Lets a system call shorten the later gaps.
 pub fn on_call(task: &mut Task) {
+    // Another process, or the harness, may have seen the case start.
+    if task.local.counter.preemption.case != task.delays.cases.started && task.has_fix(Fix::CaseBoundaries) {
+        task.local.counter.preemption.case = task.delays.cases.started;
+        on_case_start(task);
+    }
     thread(task).debt = thread(task).debt.saturating_sub(1);
     let process = &mut task.local.counter.preemption;
     process.debt = process.debt.saturating_sub(1);

@@ -98,6 +98,8 @@ pub struct Delays {
 pub struct Cases {
     /// Whether the shim looks for the starts of cases.
     pub are_followed: bool,
+    /// Whether a TAP result that any process writes ends a case.
+    pub has_tap_writes: bool,
     /// Chooses the clock reads after which a new second begins. With zero, cases start at any time.
     pub turn_seed: u64,
     /// The simulated time at which the latest case started, or zero.
@@ -117,6 +119,14 @@ impl Cases {
     /// Returns the simulated times at which the first cases started.
     pub fn starts_ns(&self) -> &[u64] {
         &self.starts_ns[..self.recorded]
+    }
+
+    /// Notes that a case started or ended at `at_ns`, unless a later boundary is known.
+    pub fn add_boundary(&mut self, at_ns: u64) {
+        if at_ns > self.last_start_ns {
+            self.started += 1;
+            self.record_start(at_ns);
+        }
     }
 
     /// Notes that a case starts now.

@@ -90,6 +90,10 @@ fixes! {
     HiddenShimMemory => 4;
     /// The address of a large file mapping does not depend on the host's file system.
     AlignedMaps => 4;
+    /// Directory order and the time of syncs also vary outside the simulated disk.
+    VariedMounts => 5;
+    /// The cases of all runners with live results restart a test's timeout, and renew its budget of delays and stalls.
+    CaseBoundaries => 5;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

@@ -87,6 +87,9 @@ pub fn commands_for_plan(plan: &Plan<Installed>, test: &Test) -> Result<TestComm
     commands.guesses_nesting = !kernel::has_reported_nesting(&plan.knobs);
     if let Some(selector) = Selector::for_test(&test) {
         selector.apply(&mut commands, &test.rerun.cases, plan.knobs.get(knobs::SHUFFLE_SEED));
+        if test::has_own_shuffle(plan) {
+            selector.verify_shuffle(&mut commands);
+        }
     }
     Ok(commands)
 }

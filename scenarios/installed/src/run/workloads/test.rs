@@ -17,7 +17,12 @@ mod released;
 mod stacks;
 pub mod state;
 
-use harness::{Plan, cases::TestCase, evidence::Row, plan::Nanos};
+use harness::{
+    Plan,
+    cases::TestCase,
+    evidence::{Row, Term},
+    plan::Nanos,
+};
 use machine::{
     Bytecode, Program, Survey,
     cluster::{Cluster, HostId, ProgramId},
@@ -41,7 +46,8 @@ use crate::{
         declared::Declared,
         kernel, knobs,
         obligations::{Obligation, ObligationKind},
-        terms::{CoverageGap, ExcuseTerm},
+        terms::{CoverageGap, ExcuseTerm, UnmetReason},
+        test::has_own_shuffle,
     },
 };
 
@@ -62,6 +68,9 @@ pub struct OnlyImports;
 /// The time that a test gets to import its modules, and the interval at which the run looks for its first case.
 const IMPORT_TIME_MAX: Nanos = Nanos::secs(10);
 const IMPORT_POLL: Nanos = Nanos::millis(5);
+
+/// How often the run looks for new runners in a test's script before the timeout expires.
+const PROCESS_CHECKS_PER_TIMEOUT: u64 = 16;
 
 /// The workload that runs the user's own test command from `[test]`. Its state during a run is a [`TestRun`].
 #[derive(Debug)]
@@ -120,7 +129,12 @@ impl Workload for TestWorkload {
 
     fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
         let (_, host) = world.programs().owner_and_host(printed.program);
-        let log_lines = world.state_mut::<TestRun>().handle_line(printed.program, printed.line, printed.at_ns);
+        let (test_run, context) = world.state_with_context::<TestRun>();
+        test_run.follow_processes(context.core);
+        let log_lines = test_run.handle_line(printed.program, printed.line, printed.at_ns);
+        if test_run.take_case_boundary() && kernel::follows_all_cases(context.core.plan) {
+            context.core.cluster.add_case_boundary(printed.at_ns);
+        }
         for line in &log_lines {
             world.append_to_log(host, line, printed.at_ns)?;
         }
@@ -141,6 +155,15 @@ impl Workload for TestWorkload {
         }
         if let Some(count) = test_run.case_count() {
             rows.push((Row::Checked(TEST_CASES.to_owned()), count));
+        }
+        if let Some(report) = test_run.report().filter(|_| has_own_shuffle(world.plan())) {
+            let shuffle = Term::from(ObligationKind::Shuffle);
+            let row = if report.has_workers {
+                Row::Against(shuffle, UnmetReason::XdistWorkers.into())
+            } else {
+                Row::Varies(shuffle, UnmetReason::SameOrder.into(), report.order_hash as u8)
+            };
+            rows.push((row, 1));
         }
         rows
     }
@@ -239,6 +262,9 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     if world.state::<TestRun>().case_count().is_none() {
         world.record_gap(CoverageGap::NoCases);
     }
+    for runner in world.state::<TestRun>().idle_runners() {
+        world.record_gap(CoverageGap::IdleRunner.with(&[runner]));
+    }
     for name in world.state::<TestRun>().retried_cases() {
         world.count_excuse(ExcuseTerm::RetriedCase.with(&[&name]));
     }
@@ -286,6 +312,8 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
                 return Ok(false);
             }
         }
+        let (test_run, context) = world.state_with_context::<TestRun>();
+        test_run.follow_processes(context.core);
         // A suite that still starts new cases does not hang.
         let case_deadline_ns = world.cluster().last_case_start_ns().saturating_add(timeout.0);
         deadline_ns = deadline_ns.map(|deadline_ns: u64| deadline_ns.max(case_deadline_ns));
@@ -307,7 +335,11 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
             return Ok(true);
         }
         let until_ns = *deadline_ns.get_or_insert_with(|| world.deadline_after(timeout));
-        let until_ns = until_ns.min(delays_end_ns.unwrap_or(u64::MAX));
+        let mut until_ns = until_ns.min(delays_end_ns.unwrap_or(u64::MAX));
+        if kernel::follows_all_cases(world.plan()) {
+            // A script may start a runner that prints nothing for long.
+            until_ns = until_ns.min(world.deadline_after(Nanos(timeout.0.div_ceil(PROCESS_CHECKS_PER_TIMEOUT))));
+        }
         world.run_until(until_ns, &|world| running.iter().any(|program| world.programs().has_exited(*program)))?;
     }
 }

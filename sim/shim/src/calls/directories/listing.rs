@@ -2,7 +2,7 @@
 //!
 //! The real order is unsuitable. For installed files, it differs between hosts. For the simulated disk, programs must
 //! not come to rely on the order of the real file system behind it. So the shim sorts the entries by a hash of their
-//! names, as ext4 does. On the simulated disk, the hash depends on the run's seed.
+//! names, as ext4 does. The hash depends on the run's seed, except for a server's installed files.
 //!
 //! The shim keeps no state between calls. Each call reads and sorts the whole directory, and the descriptor's offset
 //! holds the sort key of the last entry returned. A program that removes files while it lists them thus misses none.
@@ -74,7 +74,11 @@ pub fn getdents64(task: &mut Task, fd: Fd, buffer: Ptr<u8>, capacity: u32) -> Re
     let is_on_disk = record::is_on_disk(task, &stat);
     let is_in_proc = proc_listing.is_some();
     let is_in_overlay = overlays::is_overlay_file(task, &stat);
-    let seed = if is_on_disk { task.kernel.seed(Source::DirectoryOrder) } else { 0 };
+    // A test's files may be anywhere, and a server can keep its own in `/tmp`.
+    let may_be_own =
+        task.outside.test.runs_test(task.kernel.schedule.host()) || stat.st_dev == task.kernel.settings.system;
+    let is_varied_mount = may_be_own && !is_in_proc && task.has_fix(Fix::VariedMounts);
+    let seed = if is_on_disk || is_varied_mount { task.kernel.seed(Source::DirectoryOrder) } else { 0 };
     let sort_key = |name: &[u8]| {
         if is_in_proc && let Some(pid) = proc::parse_number(name) {
             // PIDs keep their numeric order, after `.` and `..`.

@@ -33,7 +33,7 @@ use crate::{
     runners::{
         self, ResultCollector, ResultsError, Runner, TestCommands, TestReport, clean_output_line, python_frames,
     },
-    spec::{Installed, secrets::Mask, test},
+    spec::{Installed, kernel, secrets::Mask, test},
 };
 
 /// One execution of the user's test in the simulation: its environment, its programs, and their results so far.
@@ -125,7 +125,9 @@ impl TestRun {
         if let Some(config) = &core.system.test
             && config.environment_mode != test::EnvironmentMode::Released
         {
-            self.results = ResultState::Collecting(ResultCollector::new(config, commands));
+            let results = ResultCollector::new(config, commands);
+            core.watches_all_output = results.needs_prompt_reads() && kernel::follows_all_cases(core.plan);
+            self.results = ResultState::Collecting(results);
             runners::prepare_results_directory(&results_directory(core, host), commands)
                 .or_else(|error| fail("files", format!("cannot prepare the results: {error}")))?;
         }
@@ -164,6 +166,24 @@ impl TestRun {
         vec![self.secrets.hide(line)]
     }
 
+    /// Looks for runners among the commands that the test has executed since the last call.
+    pub fn follow_processes(&mut self, core: &mut Core<'_>) {
+        let executions = core.cluster.take_executions();
+        let ResultState::Collecting(results) = &mut self.results else { return };
+        for execution in executions {
+            results.add_execution(execution.pid, execution.parent_pid, &execution.words);
+        }
+        if results.has_tap_writes() && kernel::follows_all_cases(core.plan) {
+            core.cluster.follow_tap_writes();
+        }
+    }
+
+    /// Returns whether the output has shown the start or the end of a case since the last call.
+    pub fn take_case_boundary(&mut self) -> bool {
+        let ResultState::Collecting(results) = &mut self.results else { return false };
+        results.take_boundary()
+    }
+
     /// Records that a program made a system call that the simulation does not support, if it runs on the same simulated
     /// machine as the test. That may explain a failure.
     pub fn record_unsupported_call(&mut self, host: usize, call: &str) {
@@ -175,6 +195,7 @@ impl TestRun {
     /// Gathers the test's exit status and the runner's result files from the simulated machine `host`. Call this once
     /// all of the test's programs have exited, or its timeout has passed.
     pub fn collect_results(&mut self, core: &mut Core<'_>, programs: &Programs, host: usize) {
+        self.follow_processes(core);
         let statuses: Vec<Option<ProcessStatus>> =
             self.programs.iter().map(|program| programs.exit_status(*program).map(ProcessStatus::from)).collect();
         self.exit_status = combined_status(&statuses);
@@ -348,6 +369,17 @@ impl TestRun {
         self.tolerated_fingerprints.extend(tolerated.map(|failure| failure.fingerprint()));
         let failed_cases = failures.iter().filter(|failure| failure.is_ordinary_case_failure());
         self.notes.failed_cases = failed_cases.map(|failure| self.secrets.hide(&failure.fingerprint())).collect();
+    }
+
+    /// The final results, once they are collected from the runner.
+    pub fn report(&self) -> Option<&TestReport> {
+        let ResultState::Collected { report, .. } = &self.results else { return None };
+        Some(report)
+    }
+
+    /// The names of the runners inside the test's script that ran no case.
+    pub fn idle_runners(&self) -> Vec<&'static str> {
+        self.report().map(|report| report.script_cases.idle_runners.clone()).unwrap_or_default()
     }
 
     /// The names of the test cases that only passed when the runner retried them.
