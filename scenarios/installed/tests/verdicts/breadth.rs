@@ -8,7 +8,7 @@ use crate::{
     folder::{CLIENT, Folder},
     outcome::{
         Outcome,
-        Sign::{Cause, Explored, Is, Met, Not, Quotes},
+        Sign::{Cause, Explored, Is, Met, Not, Quotes, Subject},
         expect, items,
     },
 };
@@ -257,4 +257,18 @@ fn crashes_reach_each_file_operation_of_a_command_that_works_once() {
     };
     expect(run("[ $name != 6 ] || mv 6 9;"), 1, &[Quotes("No such file")]);
     expect(run(""), 0, &[Explored("crash point", "admin tool")]);
+}
+
+#[test]
+fn crashes_reach_each_file_operation_of_a_command_that_resumes() {
+    // The fifth rename leaves a letter in `in-0`, which the next call removes.
+    let folder = Folder::new(
+        "[node.pc]\nsetup = 'touch new-1 new-2 new-3 new-4 new-6 new-7; echo a > new-5; sync'\n\
+         command = 'exec sleep 1d'\nready = 'true'\n\
+         [admin.tool]\nlocal = true\ncommand = 'rm -f in-0; for old in $(ls | grep new); do new=in-${old#*-}; \
+         [ -s $old ] && mv $old in-0 && old=in-0; mv $old $new; done'\n\
+         [invariant.kept]\nlocal = true\ncommand = 'grep -qs a new-* in-*'\n\
+         [run]\nfaults = ['kill']\nrecovery = '2s'\n",
+    );
+    expect(folder.line("run system.toml tool --seed 3"), 1, &[Subject("kept")]);
 }

@@ -66,6 +66,15 @@ fn experiments_name_the_source_that_a_failure_depends_on() {
 }
 
 #[test]
+fn midnight_passes_during_short_and_long_waits() {
+    for (before, wait) in [("0.01", "0.1"), ("0.3", "1"), ("2", "3")] {
+        let folder = project(&format!("sleep {before}; day=$(date +%d); sleep {wait}; [ $(date +%d) = $day ]"));
+        folder.write("system.toml", "test.command = 'sh check.sh'\ntest.delay = '0s'");
+        expect(folder.line("run system.toml --seeds 1..6 --fail-fast"), 1, &[]);
+    }
+}
+
+#[test]
 fn a_date_in_the_file_holds_unless_the_time_may_vary() {
     let folder = project("");
     for (more, status) in [("", 0), ("test.vary-time = true", 1)] {

@@ -120,6 +120,19 @@ fn a_workload_that_judges_nothing_does_not_pass() {
 }
 
 #[test]
+fn a_malformed_reply_is_a_violation_once_the_function_has_worked() {
+    let system = |first_reply: &str| {
+        let read = format!("[ -e /tmp/a ] && echo OK || {{ touch /tmp/a; {first_reply}; }}");
+        system("counter", "", None).replace("./keeper sum $NODE", &read)
+    };
+    let folder = Folder::new("");
+    let malformed = Fingerprint("client-agrees/objection/malformed reply to read");
+    folder.expect(&system("./keeper sum $NODE"), CLOCK, 1, malformed);
+    // An empty reply does not show that the client can print a number.
+    folder.expect(&system("./keeper sum $NODE > /dev/null"), CLOCK, 3, Says(wording::FORM_OF_SUM));
+}
+
+#[test]
 fn a_queue_does_not_pass_by_an_excuse() {
     let folder = Folder::new("");
     let short = system("queue", "ignores", None).replace("'2s'", "'300ms'").replace("'100ms'", "'10ms'");

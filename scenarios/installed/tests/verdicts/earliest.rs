@@ -1,0 +1,76 @@
+//! Tests runs with several failures: the earliest new one is the verdict, and `known` must accept them all.
+
+use crate::{
+    folder::Folder,
+    outcome::{
+        Outcome,
+        Sign::{Cause, Is, Prints},
+        expect,
+    },
+};
+
+const KILL: &str = "{ at = '0s', do = 'kill', node = 'db', down = '10ms' }";
+const PANIC: &str = "printf \"thread 'a' panicked at src/log.rs:3:5:\\nindex is ahead\\n\"";
+const GO_CRASH: &str = "printf 'panic: term is behind\\n\\ngoroutine 1 [running]:\\n'";
+const EXIT: &str = "echo error: applier is gone; exit 1";
+const KNOWN: &str = "/plans/0/runs/0/known";
+
+/// Writes a plan in which `db` runs `script` after a kill. A later start does nothing.
+fn with_plan(script: &str, node_keys: &str, known: &str) -> Folder {
+    let folder = Folder::new("");
+    let starts = "echo >> starts; [ $(wc -l < starts) = 2 ] || exec sleep 999";
+    folder.write("server.sh", &format!("{starts}\n{script}\nexec sleep 999"));
+    let node = format!("[node.db]\ncommand = 'exec sh /here/server.sh'\nready = 'true'\n{node_keys}");
+    folder.write_plan(&format!("{node}\n[run]\ntime = '5s'\nrecovery = '5s'\nknown = [{known}]"), KILL);
+    folder
+}
+
+fn replay(script: &str, node_keys: &str, known: &str) -> Outcome {
+    with_plan(script, node_keys, known).line("replay plan.toml")
+}
+
+#[test]
+fn the_earliest_new_failure_leads_and_a_known_one_hides_no_other() {
+    for (first, name) in [(PANIC, "index is ahead"), (GO_CRASH, "term is behind")] {
+        let script = format!("{first}; sleep 3; {EXIT}");
+        for (known, verdict) in [
+            (String::new(), name),
+            ("'applier is gone'".to_owned(), name),
+            (format!("'applier is gone', '{name} when pause'"), name),
+            (format!("'{name}'"), "applier is gone"),
+        ] {
+            expect(replay(&script, "", &known), 1, &[Cause(verdict), Is(KNOWN, "false")]);
+        }
+        let both = replay(&script, "", &format!("'applier is gone', '{name} when kill'"));
+        assert_eq!(both.run()["known"], true, "{both}");
+    }
+}
+
+#[test]
+fn a_report_lists_the_later_failure() {
+    let folder = with_plan(&format!("{PANIC}; sleep 3; {EXIT}"), "", "");
+    expect(folder.run(&["replay", "plan.toml"]), 1, &[Prints("index is ahead"), Prints("applier is gone")]);
+}
+
+#[test]
+fn a_known_crash_before_a_restart_hides_no_panic() {
+    let script = format!("{PANIC}; sleep 2; {GO_CRASH}; exit 2");
+    expect(replay(&script, "restart = 'always'", "'term is behind'"), 1, &[Cause("index is ahead")]);
+}
+
+#[test]
+fn the_signs_of_one_crash_are_one_failure() {
+    for node_keys in ["", "restart = 'always'"] {
+        let found = replay(&format!("sleep 1; {PANIC}; exit 101"), node_keys, "'programs-go-on/ended'");
+        assert_eq!(found.run()["known"], true, "{found}");
+    }
+}
+
+#[test]
+fn a_panic_counts_if_the_run_cannot_continue() {
+    let script = format!("{PANIC}; sleep 1; yes");
+    let folder = with_plan(&script, "", "");
+    let plan = std::fs::read_to_string(folder.path("plan.toml")).unwrap();
+    folder.write("plan.toml", &plan.replace("[run]", "[run]\\nlog-space = '4KiB'"));
+    expect(folder.line("replay plan.toml"), 1, &[Cause("index is ahead")]);
+}
