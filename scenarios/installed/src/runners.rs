@@ -37,6 +37,7 @@ pub use self::{
     lines::rust_program_name,
     report::{TestReport, clean_output_line, excerpt, without_colours},
     results::{ResultCollector, ResultFiles, ResultsError, read_result_files, site_outside_cases},
+    scripts::GO_TEST,
     selection::Selector,
     summaries::detect_hidden_failure,
 };

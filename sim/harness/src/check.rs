@@ -301,7 +301,9 @@ impl<S: System> Checks<S> {
                 let violation = fill_in_origin(*violation, running.spec, Some(event));
                 let machine = self.nodes.get(usize::from(event.node)).cloned();
                 let reported = ReportedFailure::from_violation(&violation, machine);
-                self.failures.extend(running.check.failures(reported, Some(event)));
+                let is_repeat = self.violations.len() > violations_before;
+                let failures = running.check.failures(reported, Some(event));
+                self.failures.extend(failures.into_iter().map(|failure| ReportedFailure { is_repeat, ..failure }));
                 self.violations.push(violation);
             }
         }

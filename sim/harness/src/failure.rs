@@ -29,6 +29,10 @@ pub struct ReportedFailure {
     /// Whether the failure is a dependency cycle between transactions, which the HTML report draws.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cycle: bool,
+    /// Whether another checker had already rejected the same event, so that this is no separate failure for `known`.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_repeat: bool,
     /// The rule, subject, machine, exit status and step of the failure.
     #[serde(flatten)]
     pub details: FailureDetails,
@@ -105,6 +109,7 @@ impl ReportedFailure {
             message: violation.detail.clone(),
             quoted: String::new(),
             is_cycle: violation.site == CYCLE_SITE,
+            is_repeat: false,
             details: FailureDetails { rule: Some(violation.rule.clone()), machine, ..FailureDetails::default() },
         }
     }
@@ -121,6 +126,7 @@ impl ReportedFailure {
             message: verdict.detail.clone(),
             quoted: String::new(),
             is_cycle: false,
+            is_repeat: false,
             details: FailureDetails::default(),
         })
     }
@@ -131,6 +137,12 @@ impl ReportedFailure {
     pub fn sibling(&self, violation: &Violation) -> Self {
         let violation = Violation { check: self.check.clone(), class: self.class, ..violation.clone() };
         Self::from_violation(&violation, self.details.machine.clone())
+    }
+
+    /// Whether a run is known only if an entry accepts this failure.
+    #[doc(hidden)]
+    pub fn needs_known_entry(&self) -> bool {
+        self.class.is_violation() && !self.is_repeat
     }
 
     /// Sets the thing that is wrong, such as a key.

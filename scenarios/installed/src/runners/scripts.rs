@@ -11,6 +11,8 @@ use harness::cases::CaseOutcome;
 use super::{cases::Cases, has_file_name, has_option, lines};
 use crate::log_tail;
 
+pub const GO_TEST: &str = "go test";
+
 /// A runner as it appears inside a script.
 struct InnerRunner {
     name: &'static str,
@@ -67,7 +69,7 @@ const INNER_RUNNERS: [InnerRunner; 6] = [
         ..PLAIN
     },
     InnerRunner {
-        name: "go test",
+        name: GO_TEST,
         is_command: |words| super::find_subcommand(words, "go", &["test"]).is_some(),
         count: count_in_go,
         ..PLAIN
@@ -174,10 +176,11 @@ fn count_in_maven(line: &str) -> Option<u64> {
     Some(number_after(line, "Tests run: ")?.saturating_sub(number_after(line, "Skipped: ")?))
 }
 
-/// Go prints no counts, so a package with cases counts as one.
+/// Go prints no counts, so a package with cases counts as one. A cached result comes from an earlier, real run.
 fn count_in_go(line: &str) -> Option<u64> {
     let is_package = ["ok  \t", "?   \t", "FAIL\t"].iter().any(|prefix| line.starts_with(prefix));
-    is_package.then(|| u64::from(!line.ends_with("[no tests to run]") && !line.ends_with("[no test files]")))
+    let is_idle = ["[no tests to run]", "[no test files]", "\t(cached)"].iter().any(|mark| line.contains(mark));
+    is_package.then_some(u64::from(!is_idle))
 }
 
 #[cfg(test)]
@@ -209,6 +212,7 @@ mod tests {
             (&["prove", "perl t/a.t"], "Files=1, Tests=3,  0 wallclock secs", false),
             (&["go test ./..."], "?   \ta\t[no test files]\nok  \tb\t0.1s [no tests to run]", true),
             (&["go test ./..."], "?   \ta\t[no test files]\nok  \tb\t0.1s", false),
+            (&["go test"], "ok  \tb\t(cached)", true),
             (&["mvn test"], "[INFO] Tests run: 2, Failures: 0, Errors: 0, Skipped: 2", true),
             (&["cargo test"], "", false),
             (&["./shop-1f2e nothing"], "test result: ok. 0 passed; 0 failed; 3 filtered out", true),

@@ -22,7 +22,7 @@ pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: Run
         return;
     }
     let (mut confirmed_parts, mut first_entry, mut new_failure) = (Vec::new(), None, None);
-    for (index, failure) in result.failures.iter().enumerate().filter(|(_, failure)| failure.class.is_violation()) {
+    for (index, failure) in result.failures.iter().enumerate().filter(|(_, failure)| failure.needs_known_entry()) {
         let Some((entry, confirmed)) = accepting_entry(plan, result, &failure.fingerprint, run_control) else {
             new_failure = Some(index);
             break;

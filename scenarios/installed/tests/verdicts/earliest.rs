@@ -74,3 +74,15 @@ fn a_panic_counts_if_the_run_cannot_continue() {
     folder.write("plan.toml", &plan.replace("[run]", "[run]\\nlog-space = '4KiB'"));
     expect(folder.line("replay plan.toml"), 1, &[Cause("index is ahead")]);
 }
+
+#[test]
+fn equal_messages_from_different_places_are_two_failures() {
+    let script = format!("{PANIC}; sleep 3; {}; exit 101", PANIC.replace("log.rs", "main.rs"));
+    expect(replay(&script, "", "'programs-go-on/ended'"), 1, &[Cause("panicked/db: log.rs")]);
+}
+
+#[test]
+fn an_alarm_for_a_panic_is_not_a_second_failure() {
+    let found = replay(PANIC, "", "'no-alarms']\nalarms = ['panicked'");
+    assert_eq!(found.run()["known"], true, "{found}");
+}

@@ -7,7 +7,7 @@ use crate::{
     functions::compile,
     outcome::{
         Outcome,
-        Sign::{Fingerprint, Gap, Impossible, NoVerdict, Passed, Subject},
+        Sign::{Doubt, Fingerprint, Gap, Impossible, Is, NoVerdict, Passed, Subject},
         expect,
     },
     own_tests::project,
@@ -82,7 +82,7 @@ fn a_late_case_in_c_still_gets_stalls() {
     let folder = project("exec ./suite");
     folder.write("suite.c", source);
     compile(&folder, "cc", &["-pthread", "-o", "suite", "suite.c"]);
-    expect(run(&folder, "results = '-'", "4..4"), 1, &[Subject("100")]);
+    expect(run(&folder, "results = '-'", "8..8"), 1, &[Subject("100")]);
 }
 
 #[test]
@@ -96,7 +96,11 @@ fn a_shuffle_must_change_the_order() {
     folder.write("test_a.py", cases);
     expect(run_command(&folder, unittest, keys, "1..3"), 0, &[Passed(3)]);
     folder.write("test_a.py", &format!("{cases}{sorted}"));
-    expect(run_command(&folder, unittest, keys, "1..3"), 3, &[Impossible(&["shuffle"], &["same-order"])]);
+    expect(
+        run_command(&folder, unittest, keys, "1..3"),
+        3,
+        &[Doubt("cannot-be-met"), Is("/obligations/0/term/0", "shuffle")],
+    );
 }
 
 #[test]

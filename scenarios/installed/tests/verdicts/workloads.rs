@@ -121,15 +121,13 @@ fn a_workload_that_judges_nothing_does_not_pass() {
 
 #[test]
 fn a_malformed_reply_is_a_violation_once_the_function_has_worked() {
-    let system = |first_reply: &str| {
-        let read = format!("[ -e /tmp/a ] && echo OK || {{ touch /tmp/a; {first_reply}; }}");
-        system("counter", "", None).replace("./keeper sum $NODE", &read)
-    };
+    let malformed_after = |first: &str| format!("[ -e /tmp/a ] && echo OK || {{ touch /tmp/a; {first}; }}");
     let folder = Folder::new("");
-    let malformed = Fingerprint("client-agrees/objection/malformed reply to read");
-    folder.expect(&system("./keeper sum $NODE"), CLOCK, 1, malformed);
+    let counter = system("counter", "", None).replace("./keeper sum $NODE", &malformed_after("./keeper sum $NODE"));
+    folder.expect(&counter, CLOCK, 1, Fingerprint("client-agrees/objection/malformed reply to read"));
     // An empty reply does not show that the client can print a number.
-    folder.expect(&system("./keeper sum $NODE > /dev/null"), CLOCK, 3, Says(wording::FORM_OF_SUM));
+    let queue = system("queue", "", None).replace("./keeper take $NODE", &malformed_after("true"));
+    folder.expect(&queue, CLOCK, 3, Quotes("\"OK"));
 }
 
 #[test]

@@ -42,7 +42,7 @@ pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bo
         if any_has_cause(entries) { ingredients(entries, plan, result).unwrap_or_default() } else { Vec::new() };
     ingredients.extend_from_slice(&result.confirmed_parts);
 
-    let mut others = result.failures.iter().skip(1).filter(|failure| failure.class.is_violation());
+    let mut others = result.failures.iter().skip(1).filter(|failure| failure.needs_known_entry());
     is_known(entries, result.verdict.class, &result.verdict.fingerprint, &ingredients)
         && others.all(|failure| is_known(entries, failure.class, &failure.fingerprint, &ingredients))
 }

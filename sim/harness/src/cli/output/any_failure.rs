@@ -193,7 +193,7 @@ fn append_other_failures(text: &mut String, result: &RunResult) {
         failure.check == result.verdict.check && matches!(kind, Some(SubjectKind::Line))
             || failure.check == TEST_CHECKER && result.verdict.check == TEST_CHECKER
     };
-    let others = result.failures.iter().skip(1).filter(|failure| !is_named(failure));
+    let others = result.failures.iter().skip(1).filter(|failure| failure.needs_known_entry() && !is_named(failure));
     let fingerprints: Vec<&String> = others.map(|failure| &failure.fingerprint).collect();
     append_section(text, "other failures in this run", &fingerprints);
 }

@@ -32,8 +32,8 @@ pub struct Termination {
     reason: Option<String>,
     /// All that the log says about it, by which other signs of the same failure are recognised.
     pub log_lines: Vec<String>,
-    /// Whether only one thread ended.
-    is_thread: bool,
+    /// If only one thread ended, the place of its panic, such as `src/log.rs:3:5`.
+    pub panic_location: Option<String>,
     /// The part of the fingerprint that tells this exit from others. It omits details that vary between runs.
     pub site: String,
     status: ProcessStatus,
@@ -70,9 +70,10 @@ impl Termination {
     }
 
     /// Describes the panic of one thread at `location`. `site` is the end of its fingerprint.
-    pub fn of_thread(site: String, location: &str, message: &str) -> Self {
+    pub fn thread_panic(site: String, location: &str, message: &str) -> Self {
         let summary = log_tail::display_line(&format!("a thread panicked at {location}: {message}"));
-        Self { summary, site, log_lines: vec![message.to_owned()], is_thread: true, ..Self::default() }
+        let panic_location = Some(location.to_owned());
+        Self { summary, site, log_lines: vec![message.to_owned()], panic_location, ..Self::default() }
     }
 
     /// Adds a line that the server logged about this failure.
@@ -143,8 +144,8 @@ impl Termination {
     pub fn to_fact(&self) -> Fact {
         let message =
             self.short_message() + &self.stack_clause + &self.missing_file_clause + &self.earlier_error_clause;
-        let Self { site, status, missing_file, is_thread, .. } = self.clone();
-        Fact::Ended { how: Text::from(message), site, status, missing_file, is_thread }
+        let Self { site, status, missing_file, panic_location, .. } = self.clone();
+        Fact::Ended { how: Text::from(message), site, status, missing_file, is_thread: panic_location.is_some() }
     }
 
     /// Whether the log suggests a mistake in the system file.

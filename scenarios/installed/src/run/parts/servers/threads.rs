@@ -75,7 +75,7 @@ impl Servers {
             core.record_known_failure(fingerprint);
         } else {
             self.by_node[node].withheld_panic_start = Some(core.start_count(node));
-            self.withhold(core, node, Sign::Panic, at_ns, Termination::of_thread(site, location, message));
+            self.withhold(core, node, Sign::Panic, at_ns, Termination::thread_panic(site, location, message));
         }
     }
 }

@@ -16,6 +16,9 @@ const EXIT_AFTER_SIGNAL: Nanos = Nanos::secs(1);
 /// The start of a message is enough to recognise it, and survives the truncation of long lines.
 const QUOTED_CHARS_MAX: usize = 60;
 
+/// A shorter message, such as `ready`, may occur in another by chance.
+const QUOTED_CHARS_MIN: usize = 8;
+
 /// How the run learned of a failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Sign {
@@ -42,15 +45,15 @@ pub struct ServerFailure {
 #[derive(Default)]
 pub struct WithheldFailures {
     failures: Vec<ServerFailure>,
-    /// The fingerprint sites in `failures`. A crash loop repeats them.
-    sites: BTreeSet<String>,
+    /// The fingerprint sites and panic locations in `failures`. A crash loop repeats them.
+    seen: BTreeSet<(String, Option<String>)>,
     /// The exit that the checkers reported.
     reported: Option<ServerFailure>,
 }
 
 impl WithheldFailures {
     pub fn add(&mut self, failure: ServerFailure) {
-        if self.sites.insert(failure.termination.site.clone()) {
+        if self.seen.insert((failure.termination.site.clone(), failure.termination.panic_location.clone())) {
             self.failures.push(failure);
         }
     }
@@ -76,10 +79,16 @@ impl WithheldFailures {
 impl ServerFailure {
     /// Whether `text`, the message of another failure on `node`, repeats what the server logged about this one.
     pub fn is_quoted_in(&self, node: usize, text: &str) -> bool {
+        // Many panics have the same message, such as that of `unwrap`.
+        if let Some(location) = &self.termination.panic_location
+            && text.contains(".rs:")
+        {
+            return node == self.node && text.contains(location);
+        }
         let text = comparable(text);
         let is_quoted = |line: &String| {
             let start: String = comparable(&log_tail::without_numbers(line)).chars().take(QUOTED_CHARS_MAX).collect();
-            !start.is_empty() && text.contains(&start)
+            start.len() >= QUOTED_CHARS_MIN && text.contains(&start)
         };
         node == self.node && self.termination.log_lines.iter().any(is_quoted)
     }
@@ -88,7 +97,7 @@ impl ServerFailure {
         match self.sign {
             Sign::CaughtSignal => self.is_signal_before(other.node, other.noticed_ns),
             Sign::Panic | Sign::CrashReport if other.sign != self.sign => {
-                other.termination.log_lines.iter().any(|line| self.is_quoted_in(other.node, line))
+                self.is_quoted_in(other.node, &other.termination.log_lines.join("\n"))
             }
             _ => false,
         }

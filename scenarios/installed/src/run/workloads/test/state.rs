@@ -263,8 +263,13 @@ impl TestRun {
             ResultState::Collecting(_) => unreachable!("the test has concluded"),
         };
         if failures.is_empty() && self.case_count() == Some(0) {
-            let remedy =
-                if config.results.is_some() { "correct its filter, or `results`" } else { "correct its filter" };
+            let remedy = if config.results.is_some() {
+                "correct its filter, or `results`"
+            } else if self.idle_runners().contains(&runners::GO_TEST) {
+                "correct its filter, or add `-count=1` if Go has cached its result"
+            } else {
+                "correct its filter"
+            };
             return fail(NO_CASE_RAN, format!("the test has run no case, so it proves nothing; {remedy}"));
         }
 
