@@ -158,6 +158,12 @@ fn no_known_failure_switches_off_a_check() {
 
 #[test]
 fn redis_keeps_acknowledged_writes() {
+    System::safe("redis").without_recordings().keeps_writes("faults --seed 1");
+}
+
+#[test]
+#[ignore = "night: it searches each scenario"]
+fn redis_keeps_acknowledged_writes_through_its_procedures() {
     System::safe("redis").keeps_writes("--seed 1");
 }
 
@@ -295,6 +301,13 @@ fn the_compose_file_of_etcd_is_linearizable() {
 
 #[test]
 fn nats_keeps_writes_through_kills() {
+    let system = System::safe("nats.single").without_recordings();
+    expect(&mut system.run("faults --seed 1"), 0, &["`acknowledged` checked"]);
+}
+
+#[test]
+#[ignore = "night: it searches each scenario"]
+fn nats_keeps_writes_through_its_procedures() {
     expect(&mut System::safe("nats.single").run("--seed 1"), 0, &["`acknowledged` checked"]);
 }
 

@@ -36,17 +36,21 @@ fn crash_points(found: &Outcome) -> Vec<&Value> {
 }
 
 #[test]
-fn no_family_has_expensive_plans() {
+fn the_first_plans_are_cheap() {
     let folder = Folder::new(&format!("{CLUSTER}{}", CLIENT.replace("10s", "8s")));
     // Each text shows that the seed still has its family. The limits are about one and a half times today's costs.
-    for (seed, text, events_max) in [
-        (1, "\"time\"", 40_000),
-        (2, "busiest", 60_000),
-        (3, "file-renamed", 75_000),
-        (4, "await", 55_000),
-        (11, "sweep", 40_000),
-        (13, "\"hold\"", 75_000),
-    ] {
+    for (seed, text, events_max) in [(1, "\"time\"", 40_000), (3, "file-renamed", 75_000)] {
+        assert_cheap(&folder, seed, text, events_max);
+    }
+}
+
+#[test]
+#[ignore = "night: it runs a plan of each family"]
+fn no_other_family_has_expensive_plans() {
+    let folder = Folder::new(&format!("{CLUSTER}{}", CLIENT.replace("10s", "8s")));
+    for (seed, text, events_max) in
+        [(2, "busiest", 60_000), (4, "await", 55_000), (11, "sweep", 40_000), (13, "\"hold\"", 75_000)]
+    {
         assert_cheap(&folder, seed, text, events_max);
     }
     // Damage needs three machines with data.
@@ -64,16 +68,26 @@ fn no_family_has_expensive_plans() {
 }
 
 #[test]
+fn a_procedure_follows_another_table_in_the_focus() {
+    assert_pairs_in_focus(8, 1);
+}
+
+#[test]
+#[ignore = "night: it counts the plans of many seeds"]
 fn a_procedure_often_follows_another_table_in_the_focus() {
+    assert_pairs_in_focus(30, 7);
+}
+
+/// Demands that at least `pairs` of 60 plans begin with the two tables in the focus.
+fn assert_pairs_in_focus(tables: usize, pairs: usize) {
     let repair = "[admin.repair]\nsteps = [{ do = 'run', local = true, command = 'touch a; mv a b' }]\n";
-    let folder = Folder::new(&format!("{CLUSTER}{repair}{}{CLIENT}", idle_tables(30)));
+    let folder = Folder::new(&format!("{CLUSTER}{repair}{}{CLIENT}", idle_tables(tables)));
     let has_pair = |seed: &u64| {
         let plan =
             expect(folder.line(&format!("plan system.toml --seed {seed} --focus repair --focus other7")), 0, &[]);
         tables_in(&plan.text).starts_with(&["other7", "repair"])
     };
-    let count = (1..=60).filter(has_pair).count();
-    assert!(count >= 7, "{count}");
+    assert_eq!((1..=60).filter(has_pair).take(pairs).count(), pairs);
 }
 
 fn idle_tables(count: usize) -> String {
@@ -221,6 +235,7 @@ fn every_crash_point_gets_a_fault_before_any_gets_its_third() {
 }
 
 #[test]
+#[ignore = "night: it runs many seeds"]
 fn a_procedure_repeats_no_crash_point_while_another_has_untried_ones() {
     let procedure = |name, directories| {
         format!(

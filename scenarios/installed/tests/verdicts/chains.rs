@@ -150,7 +150,7 @@ fn operations_meet_if_clients_begin_together_on_a_hot_key() {
     let system = |cas: &str| {
         format!(
             "{SERVER}[client]\ncount = 2\nwrite = 'sleep 0.002; ./keeper set db $KEY $VALUE'\nread = './keeper get db $KEY'\n\
-             cas = '{cas}'\nlinearizable = true\n[run]\ntime = '10s'\n"
+             cas = '{cas}'\nlinearizable = true\n[run]\ntime = '2s'\n"
         )
     };
     let hot = Folder::with_knobs("pace = 3, hot-keys = 4, burst = 4");

@@ -108,8 +108,8 @@ fn the_seed_decides_everything() {
 
 #[test]
 fn other_files_in_the_folder_change_nothing() {
-    let folder = Folder::with_server("log");
-    let (_, plan) = folder.run(&["plan", "system.toml", "--seed", "3"]);
+    let folder = Folder::new(&format!("{SERVER}{CLIENT}").replace("10s", "1s"));
+    let (_, plan) = folder.run(&["plan", "system.toml", "--seed", "1"]);
     fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
     let trace = || folder.line("replay plan.toml");
     let before = trace();
@@ -125,7 +125,7 @@ fn the_caller_changes_nothing() {
         "[node.db]\ncommand = \"ls /proc/self/fd; umask; ulimit -s; nice; /here/keeper serve log\"\n{}",
         CLIENT.replace("10s", "1s")
     ));
-    let (status, plan) = folder.run(&["plan", "system.toml", "--seed", "3"]);
+    let (status, plan) = folder.run(&["plan", "system.toml", "--seed", "1"]);
     assert_eq!(status, 0, "{plan}");
     fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
     let run_after = |preparation: &str| {

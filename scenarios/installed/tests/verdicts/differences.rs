@@ -62,9 +62,18 @@ fn replay_names_the_file_times_that_the_test_saw_if_the_run_differs() {
 }
 
 #[test]
-#[ignore = "slow: it records two million calls"]
+fn determinism_shows_the_bytes_that_differ() {
+    assert_shows_difference_after(1 << 10);
+}
+
+#[test]
+#[ignore = "night: it records two million calls"]
 fn determinism_shows_the_bytes_that_differ_after_a_million_calls() {
-    let setup = "dd if=/dev/zero of=/dev/null bs=1 count=530000; . /here/changing/file; sleep 0.0$n";
+    assert_shows_difference_after(1 << 20);
+}
+
+fn assert_shows_difference_after(calls: u64) {
+    let setup = format!("dd if=/dev/zero of=/dev/null bs=1 count={}; . /here/changing/file; sleep 0.0$n", calls / 2);
     let system = format!("[node.db]\ncommand = '/here/keeper serve log'\nsetup = '{setup}'\n{CLIENT}");
     let (folder, is_over) = (Folder::new(&system.replace("10s", "1s")), AtomicBool::new(false));
     folder.write("changing/file", "n=0");
@@ -83,7 +92,7 @@ fn determinism_shows_the_bytes_that_differ_after_a_million_calls() {
     });
     let (_, found) = text.split_once(wording::FIRST_DIFFERENCE).unwrap_or_else(|| panic!("{text}"));
     let number: u64 = found.lines().next().and_then(|number| number.parse().ok()).expect("the event has a number");
-    assert!(status == 3 && number > 1 << 20, "{text}");
+    assert!(status == 3 && number > calls, "{text}");
     let is_shown = |mark| found.lines().any(|line| line.starts_with(mark) && line.contains("read = 9  \"n=00"));
     assert!(is_shown("    < ") && is_shown("    > "), "{text}");
 }

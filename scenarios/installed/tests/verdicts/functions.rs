@@ -97,7 +97,15 @@ fn a_stripped_program_has_addresses_and_a_library_has_names() {
     let names = folder.run(&["list", "functions", "system.toml"]).1;
     let race = |name: &str| folder.replay(&system(""), &RACE.replace("clear_log", name)).status == 1;
     assert!(names.lines().all(|line| line.starts_with("store+0x")), "{names}");
-    let found = names.lines().rev().filter_map(|line| line.split('\t').next()).find(|name| race(name)).expect(&names);
+    // Stripping moves no function, so a build with symbols has the address.
+    let symbols =
+        std::process::Command::new("nm").arg(with_store(&[]).path("store")).output().expect("the test needs `nm`");
+    let symbols = String::from_utf8_lossy(&symbols.stdout);
+    let symbol = symbols.lines().find(|line| line.ends_with(" clear_log")).expect(&symbols);
+    let address = format!("store+0x{}", symbol.split(' ').next().unwrap().trim_start_matches('0'));
+    let found = names.lines().filter_map(|line| line.split('\t').next()).find(|name| name.starts_with(&address));
+    let found = found.expect(&names);
+    assert!(race(found), "{found}");
     let other_build = with_store(&["-s", "-Wl,--build-id=0x0123456789012345678901234567890123456789"]);
     other_build.expect(&system("mended"), &RACE.replace("clear_log", found), 3, Says(wording::ADDRESS_OF_OTHER_BUILD));
     folder.expect(&system("mended"), &at("usleep", "do = 'hold', for = '5ms'"), 0, Checked("acknowledged"));

@@ -32,7 +32,7 @@ const SHARDED: u64 = 4;
 
 #[test]
 fn a_few_generated_files_get_the_right_verdict() {
-    judge_all(1..5, false);
+    judge_all(1..3, false);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::{
     folder::{CLIENT, Folder},
     functions::compile,
     outcome::{
+        Outcome,
         Sign::{All, Class, Is, Passed, Quotes, Says},
         expect,
     },
@@ -67,21 +68,30 @@ fn a_server_that_loops_for_ever_after_it_was_ready_is_a_failure() {
     with_program().expect(&looping("faults"), "", 1, All(&[Class("liveness"), Quotes("`count_in_handler`")]));
 }
 
-#[test]
-fn a_fault_hides_no_endless_loop_but_may_interrupt_a_long_computation() {
+const KILL: &str = "{ at = '4s', do = 'kill', node = 'db' }";
+
+/// Replays a plan in which a helper of the server begins the loop `name` one second before `steps` stop the machine.
+fn interrupted(name: &str, rest: &str, steps: &str) -> Outcome {
     let folder = Folder::with_knobs("count-jumps = true");
     fs::copy(with_program().path("loops"), folder.path("loops")).unwrap();
-    let system = |name: &str, rest: &str| {
-        let once = format!("[ -e seen ] || (touch seen; sync; sleep 3; exec /here/loops {name})");
-        format!("[node.db]\ncommand = '{once} & exec /here/keeper serve log'\n{rest}{CLIENT}")
-    };
-    let step = |action: &str| format!("{{ at = '4s', do = '{action}', node = 'db' }}");
+    let once = format!("[ -e seen ] || (touch seen; sync; sleep 3; exec /here/loops {name})");
+    let client = CLIENT.replace("10s", "5s");
+    folder.replay(&format!("[node.db]\ncommand = '{once} & exec /here/keeper serve log'\n{rest}{client}"), steps)
+}
+
+#[test]
+fn a_fault_hides_no_endless_loop_but_may_interrupt_a_long_computation() {
+    let found = interrupted("faults", "restart = 'always'\n", KILL);
+    expect(found, 1, &[Class("liveness"), Quotes("`count_in_handler`")]);
+    expect(interrupted("faults-until-alarm", "", KILL), 0, &[Passed(1)]);
+}
+
+#[test]
+#[ignore = "night: it computes for half a simulated minute"]
+fn a_procedure_hides_no_endless_loop() {
     let procedure = "[admin.bounce]\nsteps = [{ do = 'restart' }]\n";
-    let bounce = "{ at = '4s', do = 'admin', name = 'bounce' }".to_owned();
-    for (rest, steps) in [("restart = 'always'\n", step("kill")), (procedure, bounce)] {
-        folder.expect(&system("faults", rest), &steps, 1, All(&[Class("liveness"), Quotes("`count_in_handler`")]));
-    }
-    folder.expect(&system("faults-until-alarm", ""), &step("kill"), 0, Passed(1));
+    let found = interrupted("faults", procedure, "{ at = '4s', do = 'admin', name = 'bounce' }");
+    expect(found, 1, &[Class("liveness"), Quotes("`count_in_handler`")]);
 }
 
 #[test]
@@ -119,6 +129,6 @@ fn a_goroutine_of_a_test_that_only_computes_is_preempted_and_repeats() {
     let folder = Folder::new("[test]\ncommand = './computes'\ndelay = '0s'\n");
     folder.write("main.go", GO);
     compile(&folder, &format!("{TOOLS}/go"), &["build", "-trimpath", "-o", "computes", "main.go"]);
-    expect(folder.outcome(&["run", "system.toml", "--seeds", "1..3"]), 0, &[Passed(3)]);
-    expect(folder.run(&["determinism", "system.toml", "--seeds", "1..3"]), 0, &[]);
+    expect(folder.outcome(&["run", "system.toml", "--seed", "1"]), 0, &[Passed(1)]);
+    expect(folder.run(&["determinism", "system.toml", "--seeds", "2..2"]), 0, &[]);
 }

@@ -65,8 +65,8 @@ fn commands_notice_a_lost_write_and_a_stale_read() {
 }
 
 #[test]
-#[ignore = "slow: each operation starts a process"]
-fn commands_notice_every_switch() {
+#[ignore = "night: each operation starts a process"]
+fn a_client_of_commands_notices_every_switch() {
     every_switch_is_noticed(&Folder::new(""), COMMANDS);
 }
 

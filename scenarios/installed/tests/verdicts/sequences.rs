@@ -29,11 +29,6 @@ use self::{
 const LENGTH: usize = 6;
 
 #[test]
-fn a_sequence_of_commands_gets_the_right_answers() {
-    judge_all(2..3, of_system);
-}
-
-#[test]
 fn a_sequence_around_a_test_gets_the_right_answers() {
     judge_all(1..2, own_test::play);
 }

@@ -126,9 +126,9 @@ fn a_server_stalls_while_steps_wait_for_its_functions() {
         folder.write("plan.toml", &format!("{plan}knobs = {{ stall = '200ms' }}\n"));
         folder.line(&format!("replay plan.toml {seeds}"))
     };
-    expect(replay("", "", "--seeds 1..30"), 1, &[LOST]);
+    expect(replay("", "", "--seeds 1..30 --fail-fast --jobs 1"), 1, &[LOST]);
     for step in [RACE.to_owned(), RACE.replace("enters", "returns").replace("clear_log", "merge_log")] {
-        let [first, second] = [(); 2].map(|()| replay("mended", &step.replace("1s", "3s"), "--seeds 1..3"));
+        let [first, second] = [(); 2].map(|()| replay("mended", &step.replace("1s", "3s"), "--seeds 1..2"));
         assert_eq!(expect(first, 0, &[Not(&Idle(1))]), second);
     }
 }

@@ -130,8 +130,9 @@ fn a_delay_after_an_unlock_shows_a_race_without_a_system_call() {
         found.runs.iter().find(|run| run["class"] == "safety").and_then(|run| run["seed"].as_str()).expect("it failed");
     let log = replay("", true, &["replay", "plan.toml", "--bisect", "--log", "info", "--seeds", seed]);
     expect(log, 1, &[Prints("`pthread_mutex_unlock`")]);
-    expect(replay("", false, &seeds), 0, &[]);
-    expect(replay("mended", true, &seeds), 0, &[]);
+    let same_seed = ["replay", "plan.toml", "--seeds", seed];
+    expect(replay("", false, &same_seed), 0, &[]);
+    expect(replay("mended", true, &same_seed), 0, &[]);
     let [first, second] = [(); 2].map(|()| replay("mended", true, &["replay", "plan.toml"]));
     assert!(first.run()["trace"].is_string() && first == second, "{first} {second}");
 }

@@ -246,6 +246,7 @@ fn copies_are_compared_line_by_line() {
 }
 
 #[test]
+#[ignore = "night: it searches many seeds"]
 fn random_plans_find_each_switch_and_pass_the_sound_server() {
     for (switch, scenario, seeds, fingerprint) in [
         ("restart", "faults", "1..4", "survives/lost/state: colour"),
