@@ -349,11 +349,17 @@ impl<S: System> Checks<S> {
     /// Shows one event to a new instance of the checker `name`, unless that checker is disabled.
     pub(crate) fn check_alone(&self, name: &str, event: &Event<S>) -> Option<(Violation, Vec<ReportedFailure>)> {
         let spec = self.checks.iter().find(|running| running.spec.name == name)?.spec;
-        let mut check = (spec.make)();
-        let violation = fill_in_origin(*check.on(event, &self.context).err()?, spec, Some(event));
-        let machine = self.nodes.get(usize::from(event.node)).cloned();
-        let failures = check.failures(ReportedFailure::from_violation(&violation, machine), Some(event));
-        Some((violation, failures))
+        examine(&mut *(spec.make)(), spec, event, &self.context, &self.nodes)
+    }
+
+    /// Shows one event to the checker `name`, even if it has reported a violation.
+    pub(crate) fn check_again(&mut self, name: &str, event: &Event<S>) -> Option<(Violation, Vec<ReportedFailure>)> {
+        let running = self.checks.iter_mut().find(|running| running.spec.name == name)?;
+        let topic = S::topic(event).index();
+        if running.spec.topics.iter().all(|subscribed| subscribed.index() != topic) {
+            return None;
+        }
+        examine(&mut *running.check, running.spec, event, &self.context, &self.nodes)
     }
 
     /// Puts failures before or after those that the checkers have reported.
@@ -376,6 +382,20 @@ impl<S: System> Checks<S> {
     pub fn context(&self) -> &S::Context {
         &self.context
     }
+}
+
+/// Shows one event to a checker, and returns its violation with the structured details.
+fn examine<S: System>(
+    check: &mut dyn Check<S>,
+    spec: &CheckSpec<S>,
+    event: &Event<S>,
+    context: &S::Context,
+    nodes: &[String],
+) -> Option<(Violation, Vec<ReportedFailure>)> {
+    let violation = fill_in_origin(*check.on(event, context).err()?, spec, Some(event));
+    let machine = nodes.get(usize::from(event.node)).cloned();
+    let failures = check.failures(ReportedFailure::from_violation(&violation, machine), Some(event));
+    Some((violation, failures))
 }
 
 /// Fills in the fields of a violation that a checker does not set itself: the checker's name and class, and the

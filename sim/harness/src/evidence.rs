@@ -116,7 +116,7 @@ pub enum Row {
     /// The first term names an obligation that two runs with different values meet, such as a shuffle. The second gives
     /// the reason if all have the same. The number is a hash of this run's value.
     #[doc(hidden)]
-    Varies(Term, Term, u8),
+    Varies(Term, Term, u16),
 }
 
 /// How a client operation ended.

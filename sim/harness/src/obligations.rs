@@ -14,9 +14,6 @@ use crate::{
     evidence::{self, Row, Term},
 };
 
-/// Fewer runs with the same value do not show that it cannot vary.
-const EQUAL_RUNS_MIN: u64 = 3;
-
 /// Whether one run met an obligation: something that the system file declares, and that at least one run must exercise.
 /// This type is for systems that describe obligations in plain text. Each string gives the reason and a remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,9 +134,7 @@ pub(crate) fn from_evidence(system: &AnySystem, evidence: &evidence::Evidence) -
                 runs = runs_by_varying_term[term];
                 (ObligationState::Met, term, String::new())
             }
-            Row::Varies(term, why, _) if runs < EQUAL_RUNS_MIN => {
-                (ObligationState::Unmet, term, system.describe_term(why))
-            }
+            Row::Varies(term, why, _) if runs == 1 => (ObligationState::Unmet, term, system.describe_term(why)),
             Row::Met(term) => (ObligationState::Met, term, String::new()),
             Row::Against(term, why) | Row::Varies(term, why, _) => {
                 (ObligationState::CannotBeMet, term, system.describe_term(why))

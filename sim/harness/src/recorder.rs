@@ -42,7 +42,7 @@ pub use effects::IdleStep;
 
 use self::{
     coverage::Counters, effects::Effects, full_timeline::FullTimeline, recent_events::RecentEvents, timeline::Timeline,
-    waiting::WaitingStep,
+    waiting::WaitingStep, withheld::LaterViolations,
 };
 use crate::{
     check::{Checks, Tally, UnknownCheck, Violation},
@@ -106,6 +106,8 @@ struct Inner<S: System> {
     full_timeline: Option<FullTimeline>,
     /// The first violation. Once it is set, further events are dropped.
     violation: Option<ViolationRecord>,
+    /// The further violations of a checker that looks past the first one.
+    later: LaterViolations<S>,
     /// The number of client operations that succeeded.
     successful_operations: u64,
     /// How often each kind of fault took effect.
@@ -248,6 +250,7 @@ impl<S: System> EventRecorder<S> {
                 full_timeline: FullTimeline::new(plan, header, options, facts.clone()),
                 timeline: Timeline::new(header.nodes.clone(), facts),
                 violation: None,
+                later: LaterViolations::default(),
                 successful_operations: 0,
                 faults: BTreeMap::new(),
                 costs: Costs::new(),
@@ -276,6 +279,7 @@ impl<S: System> EventRecorder<S> {
                 halt::halt(at.time_ns - began_ns);
             }
             if inner.violation.is_some() {
+                inner.check_later_event(node, incarnation, at.time_ns, body);
                 return;
             }
 
@@ -430,7 +434,8 @@ impl<S: System> EventRecorder<S> {
 
     /// Returns whether a violation was reported so far.
     pub fn has_violation(&self) -> bool {
-        self.inner.lock().violation.is_some()
+        let inner = self.inner.lock();
+        inner.violation.is_some() && !inner.later.is_looking()
     }
 
     /// Waits until a violation is reported.

@@ -105,6 +105,11 @@ pub fn follows_all_cases(plan: &Plan<Installed>) -> bool {
     follows_cases(plan) && version(&plan.knobs) >= Fix::CaseBoundaries.version()
 }
 
+/// Whether a run checks the remaining invariants at rest after one has failed.
+pub fn checks_all_invariants(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_7_0_KERNEL
+}
+
 /// Whether a run reports the order of its cases, to show that `shuffle` works. That adds code to the Python plugin.
 pub fn verifies_shuffles(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_7_0_KERNEL

@@ -86,3 +86,21 @@ fn an_alarm_for_a_panic_is_not_a_second_failure() {
     let found = replay(PANIC, "", "'no-alarms']\nalarms = ['panicked'");
     assert_eq!(found.run()["known"], true, "{found}");
 }
+
+#[test]
+fn a_known_invariant_hides_no_other_at_rest() {
+    let node = "[node.db]\ncount = 2\ncommand = 'echo >> starts; exec sleep 999'\nready = 'test -e starts'\n";
+    let fails = "command = '[ $(wc -l < starts) = 1 ]'";
+    let differs = "command = '[ $(wc -l < starts) = 1 ] && echo first || hostname'\nholds = 'equal-at-rest'";
+    for (first, second) in [(fails, differs), (differs, fails)] {
+        let invariants = format!("[invariant.early]\nlocal = true\n{first}\n[invariant.late]\nlocal = true\n{second}");
+        let run = |known: &str| {
+            let keys = format!("time = '5s'\nrecovery = '5s'\nfaults = ['kill']\nknown = [{known}]");
+            Folder::new(&format!("{node}{invariants}\n[run]\n{keys}")).line("run system.toml --seed 1")
+        };
+        expect(run("'early'"), 1, &[Cause("late")]);
+        expect(run("'late'"), 1, &[Cause("early")]);
+        let both = run("'early', 'late'");
+        assert_eq!(both.run()["known"], true, "{both}");
+    }
+}

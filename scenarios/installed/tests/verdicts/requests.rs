@@ -97,7 +97,7 @@ fn a_shuffle_must_change_the_order() {
     expect(run_command(&folder, unittest, keys, "1..3"), 0, &[Passed(3)]);
     folder.write("test_a.py", &format!("{cases}{sorted}"));
     expect(
-        run_command(&folder, unittest, keys, "1..3"),
+        run_command(&folder, unittest, keys, "1..2"),
         3,
         &[Doubt("cannot-be-met"), Is("/obligations/0/term/0", "shuffle")],
     );

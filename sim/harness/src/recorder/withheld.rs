@@ -7,6 +7,7 @@ use super::{EventRecorder, Inner, Stamp, ViolationRecord};
 use crate::{
     check::Violation,
     event::{Body, Event, NodeId, file},
+    failure::ReportedFailure,
     system::System,
 };
 
@@ -37,7 +38,51 @@ pub enum WithoutViolation {
     NewFails,
 }
 
+/// An event that a checker rejected, with the details.
+type Finding<S> = (Event<S>, Violation, Vec<ReportedFailure>);
+
+/// What a checker finds after its violation has become the verdict.
+pub(super) struct LaterViolations<S: System> {
+    /// The checker that still receives events.
+    check: Option<&'static str>,
+    found: Vec<Finding<S>>,
+}
+
+impl<S: System> Default for LaterViolations<S> {
+    fn default() -> Self {
+        Self { check: None, found: Vec::new() }
+    }
+}
+
+impl<S: System> LaterViolations<S> {
+    pub(super) fn is_looking(&self) -> bool {
+        self.check.is_some()
+    }
+}
+
 impl<S: System> EventRecorder<S> {
+    /// If the run's violation comes from the checker `check`, lets the run continue, and returns true. Only that
+    /// checker sees the later events, and its violations are withheld.
+    #[doc(hidden)]
+    pub fn look_past_violation(&self, check: &'static str) -> bool {
+        let mut inner = self.inner.lock();
+        let is_from_check = inner.violation.as_ref().is_some_and(|record| record.violation.check == check);
+        inner.later.check = is_from_check.then_some(check);
+        is_from_check
+    }
+
+    /// Ends the effect of [`EventRecorder::look_past_violation`].
+    #[doc(hidden)]
+    pub fn stop_looking(&self) {
+        self.inner.lock().later.check = None;
+    }
+
+    /// Returns whether a checker has found more since [`EventRecorder::look_past_violation`].
+    #[doc(hidden)]
+    pub fn has_later_violations(&self) -> bool {
+        !self.inner.lock().later.found.is_empty()
+    }
+
     /// Returns the violation that is the run's verdict so far.
     #[doc(hidden)]
     pub fn violation(&self) -> Option<Violation> {
@@ -55,7 +100,7 @@ impl<S: System> EventRecorder<S> {
         is_new: &dyn Fn(&str) -> bool,
     ) -> Option<u64> {
         let mut inner = self.inner.lock();
-        let mut found = Vec::new();
+        let mut found = std::mem::take(&mut inner.later.found);
         for WithheldFailure { check, event } in withheld {
             let event = Event { seq: inner.seq + 1, ..event };
             if let Some((violation, failures)) = inner.checks.check_alone(check, &event) {
@@ -92,6 +137,17 @@ impl<S: System> EventRecorder<S> {
 }
 
 impl<S: System> Inner<S> {
+    /// Shows an event after the violation to the checker that looks past it, if there is one.
+    pub(super) fn check_later_event(&mut self, node: NodeId, incarnation: u32, time_ns: u64, body: Body<S>) {
+        let Some(check) = self.later.check else { return };
+        let event = Event { seq: self.seq + 1, time_ns, node, incarnation, body };
+        if let Some((mut violation, failures)) = self.checks.check_again(check, &event) {
+            // Reports can only show the events up to the first violation.
+            violation.contradicts.retain(|earlier| earlier.seq <= self.seq);
+            self.later.found.push((event, violation, failures));
+        }
+    }
+
     /// Passes an event to the consumers that reports are made from.
     fn show(&mut self, event: Event<S>, step: u64) {
         let is_awaited = false;

@@ -7,14 +7,17 @@ use harness::plan::Nanos;
 
 use super::{recovery::remove_if_damaged, requests::QueryError};
 use crate::{
-    check::parse_number,
+    check::{INVARIANTS, parse_number},
     log_tail::display_line,
     run::{
         core::{CommandError, Core, Phase, Stop, fail},
         parts::invariants::{INVARIANT_TIMEOUT, InvariantOutput, VIOLATION_EXIT_CODE, nodes_to_query},
         world::World,
     },
-    spec::operator::{Invariant, Property},
+    spec::{
+        kernel,
+        operator::{Invariant, Property},
+    },
 };
 
 /// The result of running an invariant's command once for each node: all outputs, or the first node whose command
@@ -26,8 +29,20 @@ type QueryResult = Result<Vec<InvariantOutput>, QueryError<CommandError>>;
 pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
     // Let the background queries finish first.
     world.run_until(u64::MAX, &|world| !world.invariant_queries().any_pending())?;
-    for invariant in &world.system().operator.invariants {
-        check_with_retries(world, invariant)?;
+    let mut invariants = world.system().operator.invariants.iter();
+    while let Some(invariant) = invariants.next() {
+        let checked = check_with_retries(world, invariant);
+        if kernel::checks_all_invariants(&world.plan().knobs) && world.recorder().look_past_violation(INVARIANTS) {
+            // A known failure of this invariant must not hide the others. The violation stands if they cannot be run.
+            for invariant in invariants {
+                if !matches!(check_with_retries(world, invariant), Ok(()) | Err(Stop::Violated)) {
+                    break;
+                }
+            }
+            world.recorder().stop_looking();
+            return Err(Stop::Violated);
+        }
+        checked?;
     }
     // This stops the run if a checker reported a violation.
     world.run_for(Nanos::ZERO)

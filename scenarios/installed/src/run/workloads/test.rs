@@ -161,7 +161,7 @@ impl Workload for TestWorkload {
             let row = if report.has_workers {
                 Row::Against(shuffle, UnmetReason::XdistWorkers.into())
             } else {
-                Row::Varies(shuffle, UnmetReason::SameOrder.into(), report.order_hash as u8)
+                Row::Varies(shuffle, UnmetReason::SameOrder.into(), report.order_hash as u16)
             };
             rows.push((row, 1));
         }

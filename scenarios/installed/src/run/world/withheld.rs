@@ -40,7 +40,7 @@ impl World<'_> {
 
     /// Adds the withheld failures to a run that is over. Returns whether one of them became its verdict.
     pub fn report_withheld(&mut self, mut failures: Vec<ServerFailure>, without_violation: WithoutViolation) -> bool {
-        if failures.is_empty() && self.withheld.is_empty() {
+        if failures.is_empty() && self.withheld.is_empty() && !self.core.recorder.has_later_violations() {
             return false;
         }
         let end = self.stamp();
