@@ -17,7 +17,7 @@ use crate::{read, reenact, released::files_of, stdout};
 const RELEASES: [&str; 2] = ["bd0db542", "31da16b9"];
 
 /// The objects whose keys are data, such as the names of the events that happened to occur.
-const MAPS: [&str; 14] = [
+const MAPS: [&str; 15] = [
     "checked",
     "checks_reached",
     "classes",
@@ -30,6 +30,7 @@ const MAPS: [&str; 14] = [
     "operations_by_kind",
     "points_fired",
     "points_reached",
+    "situations",
     "steps_done",
     "steps_planned",
 ];
