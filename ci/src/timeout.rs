@@ -13,8 +13,8 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use rustix::process::{self, Pid, Signal, WaitOptions};
 
-/// The limit of a test in CI. It is only a safety net: the slowest test needs about a minute on a busy host.
-pub const TEST: Duration = Duration::from_mins(15);
+/// The limit of a test in CI. It is only a safety net: on an overloaded host, a test can take minutes.
+pub const TEST: Duration = Duration::from_mins(30);
 
 /// The limit of a step or of a nightly test, which may compile a whole workspace while other jobs have the CPUs.
 pub const BUILD: Duration = Duration::from_mins(60);

@@ -155,15 +155,18 @@ fn keeps_versions(old: &Table, new: &Table) -> bool {
     versions(old).iter().all(|(name, old)| now.get(name).is_none_or(|new| new == old))
 }
 
-/// Returns the parts of a page that its test follows: the code blocks, and the paragraphs that may name their files.
+/// Returns the parts of a page that its test follows: the commands, and the files and diffs with the paragraphs that
+/// name them.
 fn examples(page: &str) -> Vec<&str> {
     let parts: Vec<&str> = page.split("```").collect();
     let mut examples = Vec::new();
     for pair in parts.chunks_exact(2) {
-        if !pair[1].starts_with("console\n") {
-            examples.extend(pair[0].trim_end().rsplit("\n\n").next());
+        let (paragraph, block) = (pair[0].trim_end().rsplit("\n\n").next().unwrap_or_default(), pair[1]);
+        if block.starts_with("console\n") {
+            examples.push(block);
+        } else if block.starts_with("diff\n") || paragraph.replace('\n', " ").to_lowercase().contains("save this") {
+            examples.extend([paragraph, block]);
         }
-        examples.push(pair[1]);
     }
     examples
 }
@@ -222,6 +225,8 @@ mod tests {
         let test = Test::example("program", &format!("guides::{name}"), true);
         for (path, text, is_skipped) in [
             (page, PAGE.replace("Prose", "Other prose"), true),
+            (page, format!("{PAGE}\nElsewhere:\n\n```sh\nls\n```\n"), true),
+            (page, PAGE.replace("true", "false"), false),
             (page, PAGE.replace("sh a", "sh b"), false),
             (page, PAGE.replace("`a`", "`b`"), false),
             (GUIDE_RUNNER, "new".to_owned(), false),
