@@ -98,7 +98,7 @@ fn a_known_invariant_hides_no_other_at_rest() {
             let keys = format!("time = '5s'\nrecovery = '5s'\nfaults = ['kill']\nknown = [{known}]");
             Folder::new(&format!("{node}{invariants}\n[run]\n{keys}")).line("run system.toml --seed 1")
         };
-        expect(run("'early'"), 1, &[Cause("late")]);
+        expect(run("'early'"), 1, &[Cause("late"), Is("/known_not_met", "[]")]);
         expect(run("'late'"), 1, &[Cause("early")]);
         let both = run("'early', 'late'");
         assert_eq!(both.run()["known"], true, "{both}");

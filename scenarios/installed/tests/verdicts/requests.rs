@@ -7,7 +7,7 @@ use crate::{
     functions::compile,
     outcome::{
         Outcome,
-        Sign::{Doubt, Fingerprint, Gap, Impossible, Is, NoVerdict, Passed, Subject},
+        Sign::{Doubt, Fingerprint, Gap, Impossible, Is, NoVerdict, Passed, Prints, Subject},
         expect,
     },
     own_tests::project,
@@ -101,6 +101,10 @@ fn a_shuffle_must_change_the_order() {
         3,
         &[Doubt("cannot-be-met"), Is("/obligations/0/term/0", "shuffle")],
     );
+    for (seeds, status, line) in [("1..1", 0, "not checked: "), ("1..2", 3, "cannot be checked: ")] {
+        let found = folder.run(&["test", "--shuffle", "--seeds", seeds, "--", "/usr/bin/python3", "-m", "unittest"]);
+        expect(found, status, &[Prints(line), Prints("no two seeds ran them in different orders")]);
+    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ use crate::{
         campaign::known::{self, KNOWN},
         regression_plan::NEEDS_MET,
     },
-    evidence::Evidence,
+    evidence::{Evidence, Row},
     fact_shares,
     obligations::{self, Obligation},
     result::RunResult,
@@ -84,6 +84,9 @@ impl RunRecord {
         let verdict = &result.verdict;
         let mut evidence = result.evidence.clone();
         evidence.take_used_files();
+        for fingerprint in known::accepted_others(known, plan, result) {
+            evidence.set(Row::Known(fingerprint), 1);
+        }
         Self {
             seed: plan.seed,
             class: verdict.class,

@@ -21,6 +21,7 @@ use crate::{
     any::AnyPlan,
     cases::TIMING_ASSUMPTIONS,
     cli::output::{self, counted, text::inline},
+    failure::ReportedFailure,
     plan::field::quote,
     result::RunResult,
     verdict::Class,
@@ -38,13 +39,31 @@ const ONE_LINE_FINGERPRINT_MAX: usize = 80;
 
 /// Whether a run ended in a violation, and the `known` entries accept all of its failures.
 pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bool {
+    let ingredients = all_ingredients(entries, plan, result);
+    is_known(entries, result.verdict.class, &result.verdict.fingerprint, &ingredients)
+        && other_failures(result).all(|failure| is_known(entries, failure.class, &failure.fingerprint, &ingredients))
+}
+
+/// Returns the fingerprints of a run's known failures besides its verdict.
+pub fn accepted_others(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+    let ingredients = std::cell::LazyCell::new(|| all_ingredients(entries, plan, result));
+    other_failures(result)
+        .filter(|failure| failure.fingerprint != result.verdict.fingerprint)
+        .filter(|failure| is_known(entries, failure.class, &failure.fingerprint, &ingredients))
+        .map(|failure| failure.fingerprint.clone())
+        .collect()
+}
+
+fn other_failures(result: &RunResult) -> impl Iterator<Item = &ReportedFailure> {
+    result.failures.iter().skip(1).filter(|failure| failure.needs_known_entry())
+}
+
+/// Returns the [`ingredients`] that the entries ask for, and the causes that control runs have confirmed.
+fn all_ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> Vec<String> {
     let mut ingredients =
         if any_has_cause(entries) { ingredients(entries, plan, result).unwrap_or_default() } else { Vec::new() };
     ingredients.extend_from_slice(&result.confirmed_parts);
-
-    let mut others = result.failures.iter().skip(1).filter(|failure| failure.needs_known_entry());
-    is_known(entries, result.verdict.class, &result.verdict.fingerprint, &ingredients)
-        && others.all(|failure| is_known(entries, failure.class, &failure.fingerprint, &ingredients))
+    ingredients
 }
 
 /// Returns the features of a plan that may have caused its failure, for comparison with the `when` clause of a `known`

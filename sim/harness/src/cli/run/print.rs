@@ -19,6 +19,7 @@ use crate::{
         test::TestConclusion,
     },
     evidence::{Evidence, Row, released},
+    obligations::ObligationState,
     report::{blame, cause},
     result::RunResult,
     run::Outcome,
@@ -111,7 +112,8 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
 /// by itself, one sentence and its failing cases replace the scenario table, unless `--verbose` is given.
 fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let mut text = String::new();
-    if summary.test.is_none() || jobs.args.verbose {
+    let has_table = summary.test.is_none() || jobs.args.verbose;
+    if has_table {
         text += &table::tally(&summary.results.tally, jobs.args.verbose);
         text += &any_failure::summary_lines(&summary.checked_lines, "");
     }
@@ -122,6 +124,10 @@ fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
     text += &summary.failing_cases.lines();
     text.extend(baseline_notes(jobs).iter().map(|note| format!("{}\n", text::inline(note))));
     text += &tolerated_failure_lines(jobs, summary);
+    if !has_table && summary.status != exit::VIOLATION {
+        let unmet = summary.obligations.iter().filter(|obligation| obligation.state != ObligationState::Met);
+        text.extend(unmet.map(|obligation| obligation.line() + "\n"));
+    }
     let never_held = summary
         .assessment
         .inconclusive_reasons
