@@ -4,7 +4,7 @@ use crate::{
     folder::Folder,
     outcome::{
         Outcome,
-        Sign::{Is, Prints},
+        Sign::{Is, Prints, Subject},
         expect,
     },
     own_tests::{SIMULATED, project, test},
@@ -262,9 +262,16 @@ fn a_deadlock_in_python_has_its_line() {
 
 #[test]
 fn a_race_is_not_tolerated_if_only_a_mildly_slowed_clock_has_a_result() {
-    let (folder, found) = study("SlowAndPolls", 2);
+    let folder = with_jobs("SlowAndPolls");
+    folder.write("jobs.py", CAUSES);
+    expect(folder.line("run tolerant.toml --seed 2"), 1, &[Subject("jobs.SlowAndPolls.test")]);
+}
+
+#[test]
+#[ignore = "night: it repeats the slow experiments of the test above"]
+fn a_cause_is_inconclusive_if_only_a_mildly_slowed_clock_has_a_result() {
+    let (_folder, found) = study("SlowAndPolls", 2);
     expect(found, 1, &[Is("/test_cases/0/cause", "inconclusive")]);
-    expect(folder.line("run tolerant.toml --seed 2"), 1, &[]);
 }
 
 #[test]
