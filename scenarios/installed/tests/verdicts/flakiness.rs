@@ -235,6 +235,7 @@ fn a_reused_port_and_a_new_second_are_found_and_named() {
 }
 
 #[test]
+#[ignore = "night: it searches for the delay and the line of a slow test"]
 fn a_race_that_needs_a_long_delay_has_its_line_and_is_not_tolerated() {
     let (folder, found) = study("Slow", 2);
     let case = &expect(found, 1, &[Is("/test_cases/0/cause", "race")]).json["test_cases"][0];

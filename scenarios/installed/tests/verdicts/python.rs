@@ -20,7 +20,7 @@ fn system(command: &str) -> String {
 }
 
 #[test]
-#[ignore = "slow: it needs Python"]
+#[ignore = "night: it repeats each switch with a further kind of client"]
 fn python_notices_every_switch() {
     let folder = Folder::with_knobs("forks = true, impatient = true");
     folder.write("client.py", CLIENT);

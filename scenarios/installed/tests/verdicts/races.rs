@@ -74,7 +74,7 @@ fn the_search_finds_a_race_of_goroutines() {
 }
 
 #[test]
-#[ignore = "slow: it needs Python and Go"]
+#[ignore = "night: it compiles the runtime of Go a second time"]
 fn a_position_independent_program_of_go_shows_its_inlined_functions() {
     let folder = with_go(&["-buildmode=pie"]);
     folder.write("client.py", include_str!("../programs/races/client.py"));

@@ -150,7 +150,7 @@ fn python_loses_an_update_between_two_bytecodes() {
 }
 
 #[test]
-#[ignore = "slow: it needs Go"]
+#[ignore = "night: it searches for a race, and shrinks it"]
 fn a_stall_of_go_names_the_line_of_the_program() {
     let folder = project("").explaining();
     compile(&folder, GO, &["build", "-ldflags=-s", "-o", "claim", &format!("{RACES}/claim.go")]);
