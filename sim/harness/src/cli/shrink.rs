@@ -181,7 +181,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
 }
 
-/// Checks that the smaller plan and its HTML report replace neither the `inputs` nor each other, nor any unrelated file.
+/// Checks that the smaller plan and its HTML report replace neither the `inputs`, each other nor an unrelated file.
 fn check_destination(inputs: &[PathBuf], out: &Path) -> Result<(), input::Refused> {
     let refused = |problem: &str| input::Refused(format!("--out: {} {problem}; name another file", out.display()));
     OutputKind::Plan.check_destination("--out", out)?;
