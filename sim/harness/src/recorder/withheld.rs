@@ -41,7 +41,7 @@ pub enum WithoutViolation {
 /// An event that a checker rejected, with the details.
 type Finding<S> = (Event<S>, Violation, Vec<ReportedFailure>);
 
-/// What a checker finds after its violation has become the verdict.
+/// The findings of a checker after its violation has become the verdict.
 pub(super) struct LaterViolations<S: System> {
     /// The checker that still receives events.
     check: Option<&'static str>,

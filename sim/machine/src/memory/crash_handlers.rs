@@ -41,7 +41,7 @@ pub(crate) struct CaughtCrash {
     pub stack: Vec<String>,
 }
 
-/// What is about to end.
+/// The process, thread or run that is about to end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
     /// A program ends or replaces the process.

@@ -176,7 +176,7 @@ fn follow_links(path: &Path) -> anyhow::Result<PathBuf> {
 
 /// Writes a file that has the mode and the owner of the one that it `replaces`.
 fn write_and_sync(path: &Path, text: &str, replaces: Option<&Metadata>) -> std::io::Result<()> {
-    // Nobody else may open the file before it has its final mode.
+    // The file stays private until it has its final mode.
     let initial_mode = if replaces.is_some() { 0o600 } else { 0o666 };
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(initial_mode).open(path)?;
     if let Some(old) = replaces {

@@ -9,7 +9,7 @@ use std::{
     time::Instant,
 };
 
-use super::{Shrinker, is_same_failure};
+use super::shrinker::{Shrinker, is_same_failure};
 use crate::{any::AnyPlan, cli::worker::Job, result::RunResult};
 
 /// The number of extra seeds with which each of two shrunk plans runs, to compare their failure rates.
