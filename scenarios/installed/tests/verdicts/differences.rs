@@ -73,7 +73,8 @@ fn determinism_shows_the_bytes_that_differ_after_a_million_calls() {
 }
 
 fn assert_shows_difference_after(calls: u64) {
-    let setup = format!("dd if=/dev/zero of=/dev/null bs=1 count={}; . /here/changing/file; sleep 0.0$n", calls / 2);
+    let setup =
+        format!("dd if=/dev/zero of=/dev/null bs=1 count={}; . /here/changing/file; sleep ${{n}}e-4", calls / 2);
     let system = format!("[node.db]\ncommand = '/here/keeper serve log'\nsetup = '{setup}'\n{CLIENT}");
     let (folder, is_over) = (Folder::new(&system.replace("10s", "1s")), AtomicBool::new(false));
     folder.write("changing/file", "n=0");
