@@ -232,6 +232,7 @@ fn shrink_starts_from_a_cut_with_another_symptom_and_shows_both() {
 }
 
 #[test]
+#[ignore = "night: it searches for a shorter plan"]
 fn a_short_cut_that_loses_the_same_file_stands_for_the_failure() {
     let system = format!(
         "[node.db]\ncommand = '''mkdir d && : >saved && sync; [ -s saved ] && [ ! -e d/a.inf ] && \

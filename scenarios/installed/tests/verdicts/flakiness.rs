@@ -119,11 +119,13 @@ fn known_tolerates_a_timing_assumption_but_not_a_case_that_is_stuck() {
 }
 
 #[test]
+#[ignore = "night: it searches for the cause of a failure"]
 fn delays_that_only_lead_to_an_unlucky_random_number_are_no_timing_assumption() {
     expect(with_jobs("Draws").line("run tolerant.toml --seed 4"), 1, &[]);
 }
 
 #[test]
+#[ignore = "night: it uses up the budget of its experiments"]
 fn a_case_is_no_timing_assumption_if_every_run_with_a_slow_clock_costs_too_much() {
     expect(with_jobs("Polls").line("run strict.toml --seed 4"), 1, &[]);
     expect(with_jobs("Polls").line("run tolerant.toml --seed 4"), 0, &[]);

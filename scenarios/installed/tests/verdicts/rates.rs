@@ -58,6 +58,7 @@ fn a_rate_sets_the_seeds_and_replaces_the_old_build_until_the_plan_is_edited() {
 }
 
 #[test]
+#[ignore = "night: it measures several failure rates"]
 fn confirm_records_a_stronger_test_that_catches_what_the_plan_misses() {
     let (folder, old) = (Folder::new(SERVER).explaining(), Folder::new(""));
     let bug = format!("/here/keeper one-in 3 && {ENDS}");
@@ -75,6 +76,7 @@ fn confirm_records_a_stronger_test_that_catches_what_the_plan_misses() {
 }
 
 #[test]
+#[ignore = "night: it confirms several fixes"]
 fn only_a_rename_onto_the_same_file_replaces_a_missing_event() {
     let swap = |how: &str| format!("mkdir made 2>&- && touch data; [ -e data ] || {ENDS}; sleep 0.1; {how}");
     let waits = "{ on = { fact = 'file-removed', path = 'data' }, within = '1s', do = 'kill', node = 'db' }";

@@ -59,6 +59,7 @@ fn the_text_file_and_a_passing_replay_have_the_whole_timeline() {
 }
 
 #[test]
+#[ignore = "night: it shrinks a long plan"]
 fn shrinking_tries_the_suspect_first() {
     let folder = with_plan();
     let attempts = |folder: &Folder| -> u64 {

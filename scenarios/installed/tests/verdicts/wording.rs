@@ -405,6 +405,7 @@ fn a_crash_loop_shows_its_fault_and_its_first_error_once() {
 }
 
 #[test]
+#[ignore = "night: it shrinks a long run"]
 fn only_shrink_searches_for_the_smallest_loss_of_a_long_run() {
     let folder = Folder::new("").explaining();
     let busy = "dd if=/dev/zero of=/dev/null bs=1 count=30000";

@@ -8,7 +8,9 @@ use crate::kernel::record::EXECUTED;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Execution {
+    /// The process that runs the program.
     pub pid: u32,
+    /// The parent of that process.
     pub parent_pid: u32,
     /// The program's name and its first arguments.
     pub words: Vec<String>,
