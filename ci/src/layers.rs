@@ -44,7 +44,7 @@ pub const CRATES: [Crate; 26] = [
         may_use: &[],
         never: &["clap", "madsim", "node", "raft", "scenarios", "sim"],
     },
-    Crate { folder: "sim", name: "sim", may_use: &["disks", "env", "failpoints", "harness"], never: &[] },
+    Crate { folder: "sim", name: "sim", may_use: &["disks", "env", "failpoints", "harness", "histories"], never: &[] },
     Crate {
         folder: "scenarios/installed",
         name: "installed",

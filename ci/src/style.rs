@@ -18,7 +18,9 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 /// The files that may have global state: programs, and code that changes the whole process, such as
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` and
 /// `sharing.rs` keep results that are the same whichever run has made them.
-const GLOBAL_STATE: [&str; 16] = [
+const GLOBAL_STATE: [&str; 18] = [
+    "sim/src/cluster/commands.rs",
+    "sim/src/cluster/system.rs",
     "sim/src/allocator.rs",
     "sim/src/fork.rs",
     "failpoints/src/mutation.rs",

@@ -1,17 +1,13 @@
 //! The simulated processes of a plan: the placement driver, the stores and the clients.
 //!
-//! A process keeps its disk, its release and its failpoints from one incarnation to the next. Everything else is new at
-//! each start. The supervisor restarts a process that exits by itself. If a step of the plan stops a process, it stays
-//! down.
+//! The runner keeps the state that every system has. This module adds the export of raft logs between releases, and the
+//! supervisor, which restarts a process that exits by itself.
 
 mod options;
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use failpoints::{Points, mark};
@@ -24,45 +20,39 @@ use node::{
 };
 use parking_lot::Mutex;
 use sorted_vector_map::SortedVectorMap;
-use tracing::Instrument as _;
 
 pub use options::{
     client_options, disk_config, link, log_cut_threshold, operator_options, safe_point_distance, scan_limit,
 };
 
 use crate::{
-    event::{FileLeft, SimulatorEvent},
+    event::SimulatorEvent,
     plan::{Cluster as Shape, Plan},
-    sim_env::{CrashKeep, Exit, Handle, Link, Process, ProcessId, Recorder, Run, Simulation, Supervision},
+    sim_env::{
+        CrashKeep, Exit, Handle, Link, Process, ProcessId, Recorder, Run, Runner, Simulation, Supervision,
+        runner::{self, Machine},
+    },
     site::operator as site,
 };
 
 /// The process that sends admin commands to the cluster. No fault reaches it.
-pub const OPERATOR: &str = "operator";
+pub const OPERATOR: &str = runner::OPERATOR;
 
 /// The address of the placement driver.
 pub const PD_ADDRESS: &str = "pd:2379";
 
-/// How long a process may take to shut down before it is killed.
-const STOP_LIMIT: Duration = Duration::from_secs(10);
-
 /// All processes of a run.
 pub struct Cluster {
-    sim: Simulation,
-    plan: Arc<Plan>,
-    recorder: Arc<Recorder>,
+    pub(crate) runner: Arc<Runner>,
     members: SortedVectorMap<String, Arc<Member>>,
-    /// The number of steps that pause the clients at the moment.
-    pub(crate) client_pauses: Arc<AtomicUsize>,
+    /// Ends the work of the plan's clients.
+    pub(crate) clients_stop: Arc<AtomicBool>,
 }
 
 /// One process, with all state that outlives an incarnation.
 pub struct Member {
     pub process: Process,
-    /// The release as which the process starts.
-    release: Mutex<String>,
-    /// Whether the process is lost for good.
-    lost: Mutex<bool>,
+    machine: Arc<Machine>,
     /// Whether the store has ended because the cluster removed it.
     retired: AtomicBool,
     /// Releases since the last successful start, the oldest first. The store may have started as
@@ -70,13 +60,10 @@ pub struct Member {
     earlier_releases: Mutex<Vec<String>>,
     /// The release that has to export its raft log before the current release can start.
     exporting: Mutex<Option<String>>,
-    /// How often the disk was wiped. Each new disk is a new store with a new address.
-    wipes: Mutex<u64>,
-    /// The actions of the failpoints that steps have set, by site.
-    failpoints: Mutex<SortedVectorMap<String, String>>,
     /// Whether the store starts as a restored one, whose peers do not campaign by themselves.
     restoring: Mutex<bool>,
-    live: Mutex<Option<Live>>,
+    /// The store that has started last, and the number of its incarnation.
+    store: Mutex<Option<(u32, StoreHandle)>>,
 }
 
 /// The running incarnation of a process.
@@ -91,46 +78,40 @@ pub struct Live {
 impl Cluster {
     /// Defines all processes and starts none.
     pub fn new(run: &Run) -> Arc<Self> {
-        let Run { sim, plan, recorder } = run.clone();
-        let members = names(&plan)
-            .into_iter()
-            .map(|name| {
-                let process = sim.process(&name);
-                process.disk().set_config(disk_config(&plan.knobs));
-                let member = Member {
-                    process,
-                    release: Mutex::new(plan.setup.cluster.release.as_str().to_owned()),
-                    lost: Mutex::new(false),
-                    retired: AtomicBool::new(false),
-                    earlier_releases: Mutex::default(),
-                    exporting: Mutex::new(None),
-                    wipes: Mutex::new(0),
-                    failpoints: Mutex::default(),
-                    restoring: Mutex::new(false),
-                    live: Mutex::default(),
-                };
-                (name, Arc::new(member))
-            })
-            .collect();
-        sim.fabric().set_default_link(link(&plan.knobs));
-        Arc::new(Self { sim, plan, recorder, members, client_pauses: Arc::default() })
+        let runner = Runner::new(run);
+        let member = |name: String| {
+            let machine = runner.machine(&name).clone();
+            machine.set_release(run.plan.setup.cluster.release.as_str());
+            let member = Member {
+                process: machine.process.clone(),
+                machine,
+                retired: AtomicBool::new(false),
+                earlier_releases: Mutex::default(),
+                exporting: Mutex::new(None),
+                restoring: Mutex::new(false),
+                store: Mutex::default(),
+            };
+            (name, Arc::new(member))
+        };
+        let members = names(&run.plan).into_iter().map(member).collect();
+        Arc::new(Self { runner, members, clients_stop: Arc::default() })
     }
 
     pub fn sim(&self) -> &Simulation {
-        &self.sim
+        &self.runner.run.sim
     }
 
     pub fn plan(&self) -> &Arc<Plan> {
-        &self.plan
+        &self.runner.run.plan
     }
 
     pub fn recorder(&self) -> &Arc<Recorder> {
-        &self.recorder
+        &self.runner.run.recorder
     }
 
     /// Records an event about a process that the runner itself causes.
     pub fn record(&self, process: ProcessId, event: SimulatorEvent) {
-        self.recorder.simulator(self.sim.stamp_now(), process, 0, event);
+        self.runner.record(process, event);
     }
 
     /// The process of this name. The parser refuses plans with other names.
@@ -143,18 +124,22 @@ impl Cluster {
         self.member(name).process.id()
     }
 
+    /// The names of all stores, with spare ones and TiFlash stores.
+    pub(crate) fn stores(&self) -> Vec<String> {
+        self.plan().setup.cluster.nodes().into_iter().filter(|name| name != Shape::PD).collect()
+    }
+
     /// The names of all running stores, with TiFlash stores.
     pub fn running_stores(&self) -> Vec<String> {
-        let stores = self.plan.setup.cluster.nodes().into_iter().filter(|name| name != Shape::PD);
-        stores.filter(|name| self.member(name).process.is_running()).collect()
+        self.stores().into_iter().filter(|name| self.member(name).process.is_running()).collect()
     }
 
     /// The names of the processes that run from the start, without lost ones.
     pub fn initial(&self) -> Vec<String> {
-        let Shape { stores, tiflash, .. } = self.plan.setup.cluster;
+        let Shape { stores, tiflash, .. } = self.plan().setup.cluster;
         let stores = (1..=stores).map(Shape::store).chain((1..=tiflash).map(Shape::tiflash));
         let all = [Shape::PD.to_owned()].into_iter().chain(stores.map(|node| node.as_str().to_owned()));
-        all.filter(|name| !*self.member(name).lost.lock()).collect()
+        all.filter(|name| !self.member(name).machine.is_lost()).collect()
     }
 
     /// The number of stores with voters that the cluster still has. A spare store counts while it
@@ -163,7 +148,7 @@ impl Cluster {
         let stores = self.members.iter().filter(|(name, _)| name.starts_with("store-"));
         let initial = self.initial();
         let remains = |name: &String, member: &Member| {
-            let is_gone = *member.lost.lock() || member.retired.load(Relaxed);
+            let is_gone = member.machine.is_lost() || member.retired.load(Relaxed);
             !is_gone && (initial.contains(name) || member.live().is_some())
         };
         stores.filter(|(name, member)| remains(name, member)).count() as u64
@@ -172,7 +157,7 @@ impl Cluster {
     /// The names of the placement driver and of all stores that have started at least once.
     pub fn started(&self) -> Vec<String> {
         let initial = self.initial();
-        let nodes = self.plan.setup.cluster.nodes().into_iter();
+        let nodes = self.plan().setup.cluster.nodes().into_iter();
         nodes.filter(|name| initial.contains(name) || self.member(name).process.incarnation() > 0).collect()
     }
 
@@ -185,21 +170,18 @@ impl Cluster {
     /// raft log for an older release.
     pub fn start_as(&self, name: &str, release: Option<&str>, prepared: bool) {
         let member = self.member(name).clone();
-        if *member.lost.lock() {
+        if member.machine.is_lost() {
             return;
         }
         member.retired.store(false, Relaxed);
         if let Some(release) = release {
             member.change_release(release, prepared);
         }
-        let (recorder, plan, name) = (self.recorder.clone(), self.plan.clone(), name.to_owned());
-        let process = member.process.clone();
-        process.set_supervised(Supervision::default());
-        process.start(move |handle| {
-            let (member, plan, name) = (member.clone(), plan.clone(), name.clone());
-            let env = member.begin(&handle, &recorder, &plan);
-            let span = handle.span();
-            async move { member.run(&name, handle, env, &plan).await }.instrument(span)
+        let plan = self.plan().clone();
+        member.process.set_supervised(Supervision::default());
+        self.runner.start(name, move |handle, env| {
+            let (member, plan) = (member.clone(), plan.clone());
+            async move { member.run(&handle.name().clone(), handle, env, &plan).await }
         });
     }
 
@@ -208,88 +190,37 @@ impl Cluster {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let member = self.member(name).clone();
-        let (recorder, plan) = (self.recorder.clone(), self.plan.clone());
-        let process = member.process.clone();
-        process.start(move |handle| {
-            let env = member.begin(&handle, &recorder, &plan);
-            let span = handle.span();
-            main(handle, env).instrument(span)
-        });
+        self.runner.start(name, main);
     }
 
     /// Cuts the power of a process and records what its disk has kept.
     pub fn crash(&self, name: &str, keep: CrashKeep) {
-        let process = &self.member(name).process;
-        let disk = process.disk();
-        let lengths = || -> SortedVectorMap<_, _> {
-            let length = |path: &_| disk.read(path).map(|bytes| bytes.len() as u64);
-            disk.visible_paths().into_iter().map(|path| (path.clone(), length(&path))).collect()
-        };
-        let before = lengths();
-        process.stop_supervising();
-        process.crash(keep);
-        let after = lengths();
-        let kept = after
-            .iter()
-            .filter(|(path, len)| before.get(*path) != Some(len))
-            .filter_map(|(path, len)| Some(FileLeft { path: path.clone().into(), len: (*len)? }))
-            .collect();
-        let gone = before.keys().filter(|path| !after.contains_key(*path)).map(|path| path.clone().into()).collect();
-        let back = after.keys().filter(|path| !before.contains_key(*path)).map(|path| path.clone().into()).collect();
-        self.record(process.id(), SimulatorEvent::DiskCrashed { kept, gone, back });
+        self.runner.crash(name, keep);
     }
 
     /// Shuts a process down. It stays down.
     pub async fn stop(&self, name: &str) {
-        let process = &self.member(name).process;
-        process.stop_supervising();
-        process.stop(STOP_LIMIT).await;
+        self.runner.stop(name).await;
     }
 
-    /// Kills a process and wipes its disk. It starts again as a new store.
+    /// Kills a process and wipes its disk. It starts again as a new store, with a new address.
     pub fn wipe(&self, name: &str) {
-        let member = self.member(name);
-        member.process.stop_supervising();
-        member.process.kill();
-        member.process.disk().wipe();
-        *member.wipes.lock() += 1;
-        self.record(member.process.id(), SimulatorEvent::DiskWiped {});
+        self.runner.wipe(name);
     }
 
     /// Kills a store for good and wipes its disk. It never starts again.
     pub fn lose(&self, name: &str) {
-        *self.member(name).lost.lock() = true;
-        self.wipe(name);
+        self.runner.lose(name);
     }
 
     /// Ends all faults of the network, disks and failpoints, and resumes suspended processes.
     pub fn heal(&self) {
-        self.sim.fabric().heal();
-        self.sim.fabric().set_default_link(self.link());
-        let ids: Vec<_> = self.members.values().map(|member| member.process.id()).collect();
-        for &from in &ids {
-            for &to in ids.iter().filter(|to| **to != from) {
-                if self.sim.fabric().link(from, to) != self.link() {
-                    self.sim.fabric().set_link(from, to, self.link());
-                }
-            }
-        }
-        for member in self.members.values() {
-            member.process.disk().heal();
-            if member.process.is_paused() {
-                member.process.resume();
-            }
-            member.failpoints.lock().clear();
-            if let Some(live) = member.live() {
-                live.points.all_off();
-            }
-        }
+        self.runner.heal();
     }
 
     /// A healthy link.
     pub fn link(&self) -> Link {
-        link(&self.plan.knobs)
+        link(&self.plan().knobs)
     }
 }
 
@@ -317,7 +248,9 @@ fn exporting_release(earlier: &[String], to: &str) -> Option<String> {
 impl Member {
     /// The running incarnation, if there is one.
     pub fn live(&self) -> Option<Live> {
-        self.live.lock().clone().filter(|live| live.handle.is_alive())
+        let runner::Incarnation { handle, points, .. } = self.machine.incarnation()?;
+        let store = self.store.lock().clone().filter(|(number, _)| *number == handle.incarnation());
+        Some(Live { handle, points, store: store.map(|(_, store)| store) })
     }
 
     /// Makes the disk statistics unreadable or readable.
@@ -327,15 +260,12 @@ impl Member {
 
     /// Sets a failpoint for this incarnation and all later ones.
     pub fn set_failpoint(&self, site: &str, action: &str) -> Result<(), failpoints::SetError> {
-        if let Some(live) = self.live() {
-            live.points.set(site, action)?;
-        }
-        self.failpoints.lock().insert(site.to_owned(), action.to_owned());
-        Ok(())
+        self.machine.set_failpoint(site, action)
     }
 
     fn change_release(&self, to: &str, prepared: bool) {
-        let from = std::mem::replace(&mut *self.release.lock(), to.to_owned());
+        let from = self.machine.release();
+        self.machine.set_release(to);
         if from == to {
             // An export of the raft log that was interrupted goes on.
             if let Some(live) = self.live() {
@@ -351,19 +281,18 @@ impl Member {
     /// Returns to the previous release after the placement driver or the disk refused the current
     /// one.
     fn undo_release(&self, refused: &str, points: &Points) {
-        let mut release = self.release.lock();
         let mut earlier_releases = self.earlier_releases.lock();
-        if *release == refused
+        if self.machine.release() == refused
             && let Some(before) = earlier_releases.pop()
         {
             mark!(points, site::RELEASE_BEFORE_NEVER_SERVED, !earlier_releases.is_empty());
             mark!(points, site::MANY_RELEASES_ARE_REFUSED, earlier_releases.len() >= 4);
-            *release = before;
+            self.machine.set_release(&before);
             // The next start is that of another program, so the supervisor counts anew. If no release is left to
             // return to, refusals still add up to a crash loop.
             self.process.forget_exits();
             // The refused release may have interrupted the export for the previous one.
-            let exporting = exporting_release(&earlier_releases, &release);
+            let exporting = exporting_release(&earlier_releases, &before);
             mark!(points, site::EXPORT_RESUMES_AFTER_A_REFUSAL, exporting.is_some());
             *self.exporting.lock() = exporting;
         }
@@ -372,22 +301,6 @@ impl Member {
     /// Sets whether the next starts are those of a restored store.
     pub fn set_restoring(&self, restoring: bool) {
         *self.restoring.lock() = restoring;
-    }
-
-    fn begin(&self, handle: &Handle, recorder: &Arc<Recorder>, plan: &Plan) -> Env {
-        let env = recorder.env(handle, plan);
-        for (site, action) in self.failpoints.lock().iter() {
-            env.points.set(site, action).expect("the parser has checked the site and the action");
-        }
-        *self.live.lock() = Some(Live { handle: handle.clone(), points: env.points.clone(), store: None });
-        let release = self.release.lock().clone().into();
-        recorder.simulator(
-            handle.stamp(),
-            handle.id(),
-            handle.incarnation(),
-            SimulatorEvent::ProcessStarted { release },
-        );
-        env
     }
 
     async fn run(&self, name: &str, handle: Handle, env: Env, plan: &Plan) -> Exit {
@@ -412,8 +325,8 @@ impl Member {
     }
 
     async fn run_store(&self, name: &str, handle: &Handle, env: Env, plan: &Plan) -> Result<(), String> {
-        let wipes = *self.wipes.lock();
-        let release = self.release.lock().clone();
+        let wipes = self.machine.wipes();
+        let release = self.machine.release();
         let mut options = options::store(plan, name, wipes, &release);
         options.restoring = *self.restoring.lock();
         let exporting = self.exporting.lock().clone();
@@ -452,14 +365,12 @@ impl Member {
         };
         // A step that waits for this start may have replaced the incarnation, which runs until its next `await`.
         if !handle.is_alive() {
-            mark!(points, site::RELEASE_CHANGES_AS_A_STORE_STARTS, *self.release.lock() != release);
+            mark!(points, site::RELEASE_CHANGES_AS_A_STORE_STARTS, self.machine.release() != release);
             return Ok(());
         }
         self.earlier_releases.lock().clear();
         let store_handle = store.handle();
-        if let Some(live) = self.live.lock().as_mut().filter(|live| live.handle.incarnation() == handle.incarnation()) {
-            live.store = Some(store_handle.clone());
-        }
+        *self.store.lock() = Some((handle.incarnation(), store_handle.clone()));
         let (stopping, stopped) = (handle.clone(), store_handle.clone());
         handle.spawn(async move {
             stopping.stop_requested().await;

@@ -14,7 +14,7 @@
 //! | [`sim_env`] | the simulator as the environment of a node |
 //! | [`cluster`] | the processes of a plan |
 //! | [`workload`] | the clients |
-//! | [`nemesis`] | carries out the steps of a plan, and ends all faults |
+//! | [`nemesis`] | connects the store to the cluster runner |
 //! | [`describe`] | readable descriptions of network frames, for traces |
 //! | [`subjects`] | the replicas and keys that events concern, for reports |
 //! | [`event`] | topics of events, and the events of clients |

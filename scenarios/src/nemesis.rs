@@ -1,230 +1,183 @@
-//! Carries out the steps of a plan, and ends all faults afterwards.
+//! Connects the store to the cluster runner, which executes the general steps.
 //!
-//! The simulator applies faults to processes, disks and the network synchronously, so a step that waits for a fact
-//! takes effect exactly when that fact occurs. Steps that need the cluster's cooperation, such as a split, go to the
-//! operator, a separate process that faults never affect.
+//! The store adds its roles, its kinds of messages, and the steps that need the cluster's cooperation, such as a split.
+//! Those go to the operator, a separate process that faults never affect.
 
-mod damage;
-mod expectations;
-mod fault;
 mod filter;
 mod operator;
 mod restore;
+mod roles;
 pub(crate) mod settle;
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{sync::Arc, time::Duration};
 
-use futures::future::{Either, select};
+use futures::future::BoxFuture;
+use harness::run::Failure;
+use tokio::sync::oneshot;
 
 pub use operator::{AdminClient, AdminCommand, Latencies, Unanswered, ValueBytes};
+pub(crate) use roles::ROLES;
 
-use self::expectations::Expectations;
 use crate::{
     Store,
-    cluster::{Cluster, OPERATOR},
-    event::SimulatorEvent,
-    plan::{Action, Actor, Endpoint, Nanos, Node},
-    sim_env::{self, ActiveFault, ProcessId, Steps},
+    cluster::Cluster,
+    event::NodeId,
+    plan::Action,
+    run::phases,
+    sim_env::{
+        ActiveFault, Actor, ProcessId, Rule, Runner, Steps,
+        runner::{self, Hooks, Lasting},
+    },
 };
 
-/// Carries out the actions of a plan.
-pub struct Nemesis {
-    cluster: Arc<Cluster>,
-    admin: AdminClient,
-    pub(crate) expectations: Expectations,
+/// Carries out the actions of a plan. It remains for released programs, and forwards to the runner.
+pub struct Nemesis(runner::Nemesis<Store>);
+
+impl Nemesis {
+    /// The nemesis of a cluster.
+    pub fn new(cluster: Arc<Cluster>, admin: AdminClient) -> Self {
+        Self(runner::Nemesis::new(StoreHooks::new(cluster, admin)))
+    }
 }
 
-impl sim_env::Actor<Store> for Nemesis {
-    fn act(&self, action: &Action, steps: &Steps) -> (Vec<ActiveFault>, Option<Nanos>) {
-        let (recorder, step) = (self.cluster.recorder(), steps.acting());
-        if !action.is_fault() {
-            recorder.step_is_command(step);
-        }
-        if let Some(why) = fault::target_is_down(&self.cluster, action) {
-            recorder.step_did_nothing(step, why);
-        }
-        self.start(action, steps)
+impl Actor<Store> for Nemesis {
+    fn act(&self, action: &Action, steps: &Steps) -> Lasting {
+        self.0.act(action, steps)
     }
 
     fn process(&self, action: &Action) -> Option<ProcessId> {
-        let effect = action.effect();
-        match (effect.actor, effect.nodes) {
-            (Actor::Simulator, [node]) => Some(self.cluster.id(node.as_str())),
-            _ => None,
-        }
+        self.0.process(action)
     }
 
     fn sufferers(&self, action: &Action) -> Vec<ProcessId> {
-        let ids = |ends: &[Endpoint]| ends.iter().map(|end| self.cluster.id(end.as_str())).collect();
-        match action {
-            // The processes of the largest side still reach each other.
-            Action::Partition { sides, .. } => {
-                let largest = (0..sides.0.len()).max_by_key(|side| sides.0[*side].len());
-                let others = sides.0.iter().enumerate().filter(|(side, _)| Some(*side) != largest);
-                others.flat_map(|(_, side)| ids(side)).collect()
-            }
-            Action::Clog { from, to, .. } | Action::SlowLink { from, to, .. } | Action::Lossy { from, to, .. } => {
-                ids(&[from.clone(), to.clone()])
-            }
-            Action::Filter { from: None, to: None, .. } => filter::stores(&self.cluster, None),
-            Action::Filter { from, to, .. } => {
-                from.iter().chain(to).map(|node| self.cluster.id(node.as_str())).collect()
-            }
-            Action::DamageSnapshot { to, .. } => filter::stores(&self.cluster, to.as_ref()),
-            _ => self.process(action).into_iter().collect(),
-        }
-    }
-}
-
-/// Whether a step `lift` for this store, or for all, ends the fault of an action.
-fn is_lifted(action: &Action, only: Option<&Node>) -> bool {
-    match action {
-        Action::Filter { from, to, .. } => only.is_none() || only == from.as_ref() || only == to.as_ref(),
-        Action::HoldTask { node, .. } => only.is_none_or(|only| only == node),
-        _ => false,
+        self.0.sufferers(action)
     }
 }
 
 /// Ends all faults and starts all processes that are down. No step takes effect after that.
 pub fn finish(steps: &Steps, cluster: &Cluster) {
-    for (position, step) in cluster.plan().steps.iter().enumerate() {
-        if let Action::Failpoint { site, action, .. } = &step.action
-            && action.as_str() != "off"
-            && !cluster.recorder().has_fired(site.as_str())
-        {
-            cluster.recorder().step_did_nothing(position, format!("`{}` never fired", site.as_str()));
-        }
-    }
-    steps.finish();
-    cluster.heal();
-    cluster.record(cluster.id(OPERATOR), SimulatorEvent::Healed {});
-    for name in cluster.started() {
-        if !cluster.member(&name).process.is_running() {
-            cluster.start(&name, None);
-        }
-    }
+    cluster.runner.end_steps(steps);
+    let down = cluster.started().into_iter().filter(|name| !cluster.member(name).process.is_running());
+    down.for_each(|name| cluster.start(&name, None));
 }
 
-impl Nemesis {
-    /// The nemesis of a cluster.
-    pub fn new(cluster: Arc<Cluster>, admin: AdminClient) -> Self {
-        Self { expectations: Expectations::new(cluster.clone()), cluster, admin }
+/// The store in one run.
+pub(crate) struct StoreHooks {
+    cluster: Arc<Cluster>,
+    admin: AdminClient,
+}
+
+impl StoreHooks {
+    pub(crate) fn new(cluster: Arc<Cluster>, admin: AdminClient) -> Arc<Self> {
+        let steps = cluster.plan().steps.iter().enumerate();
+        steps
+            .filter(|(_, step)| step.action.is_expectation())
+            .for_each(|(position, _)| cluster.runner.expect(position));
+        Arc::new(Self { cluster, admin })
     }
 
     /// Lets the operator write, read or wait for a leader. The run and the steps `after` this one wait for the result.
     fn request(&self, action: &Action, steps: &Steps) {
-        let (position, action) = (steps.acting(), action.clone());
-        let (admin, expectations, recorder) =
-            (self.admin.clone(), self.expectations.clone(), self.cluster.recorder().clone());
-        steps.postpone_followers();
-        steps.later(Nanos::ZERO, move |steps| {
-            let (busy, steps, is_expected) = (steps.hold(), Arc::downgrade(steps), action.is_expectation());
-            admin.request(action, position, move |result| {
-                match result {
-                    Ok(()) => expectations.met(position),
-                    Err(why) if is_expected => expectations.missed(position, &why),
-                    Err(why) => recorder.step_did_nothing(position, why),
-                }
-                steps.upgrade().inspect(|steps| steps.release_followers(position));
-                drop(busy);
-            });
+        let (position, is_expected, runner) = (steps.acting(), action.is_expectation(), self.runner().clone());
+        let (sender, result) = oneshot::channel();
+        self.admin.request(action.clone(), position, sender);
+        steps.spawn_before_followers(async move {
+            match result.await.unwrap_or_else(|_| Err("the operator is gone".to_owned())) {
+                Ok(()) => runner.expectation_met(position),
+                Err(why) if is_expected => runner.expectation_missed(position, &why),
+                Err(why) => runner.run.recorder.step_did_nothing(position, why),
+            }
         });
     }
+}
 
-    /// Restarts the first `stores` stores as another release, with a pause of `every` between them.
-    fn upgrade(&self, release: &str, every: Option<Nanos>, stores: Option<u64>, steps: &Steps) {
-        let count = stores.map_or(usize::MAX, |stores| usize::try_from(stores).unwrap_or(usize::MAX));
-        let names = self.cluster.initial().into_iter().filter(|name| name != crate::plan::Cluster::PD).take(count);
-        let mut wait = Nanos::ZERO;
-        for name in names {
-            let (release, cluster) = (release.to_owned(), self.cluster.clone());
-            steps.later(wait, move |steps| {
-                if steps.is_over() {
-                    return;
-                }
-                let busy = steps.hold();
-                cluster.sim().clone().spawn(async move {
-                    cluster.stop(&name).await;
-                    cluster.start(&name, Some(&release));
-                    drop(busy);
-                });
-            });
-            wait = Nanos(wait.0 + every.map_or(0, |every| every.0));
-        }
+impl Hooks<Store> for StoreHooks {
+    fn runner(&self) -> &Arc<Runner> {
+        &self.cluster.runner
     }
 
-    /// Carries out an action. Returns the faults that stay active, and for how long.
-    fn start(&self, action: &Action, steps: &Steps) -> (Vec<ActiveFault>, Option<Nanos>) {
+    fn start(&self, name: &str, release: Option<&str>) {
+        self.cluster.start(name, release);
+    }
+
+    fn general_step(&self, action: &Action) -> Option<runner::Action> {
+        action.to_general()
+    }
+
+    fn own_step(&self, action: &Action, steps: &Steps) -> Lasting {
+        let position = steps.acting();
+        if !action.is_fault() {
+            self.cluster.recorder().step_is_command(position);
+        }
         match action {
-            Action::Heal {} => {
-                steps.end_faults();
-                self.cluster.heal();
+            Action::DamageSnapshot { to, count, lasting } => {
+                let rule = filter::damage(&self.cluster, to.as_ref(), *count, position);
+                return (vec![ActiveFault::Network(self.cluster.sim().fabric().add(rule))], *lasting);
             }
-            Action::Lift { node } => {
-                if steps.end_faults_of(|other| is_lifted(other, node.as_ref())) == 0 {
-                    self.cluster
-                        .recorder()
-                        .step_did_nothing(steps.acting(), "no such filter or hold lasted".to_owned());
-                }
+            Action::Restart { node, release, prepared } => {
+                self.cluster.start_as(node.as_str(), release.as_ref().map(|release| release.as_str()), *prepared);
             }
-            Action::Settle {} => {
-                let (cluster, position) = (self.cluster.clone(), steps.acting());
-                steps.postpone_followers();
-                steps.later(Nanos::ZERO, move |steps| {
-                    let (busy, steps) = (steps.hold(), Arc::downgrade(steps));
-                    cluster.sim().clone().spawn(async move {
-                        if !settle::running_work(&cluster).await {
-                            cluster.recorder().step_did_nothing(position, "no deadline was running".to_owned());
-                        }
-                        if let Some(steps) = steps.upgrade() {
-                            steps.release_followers(position);
-                        }
-                        drop(busy);
-                    });
-                });
-            }
-            Action::Bounce { node, keep, down } => {
-                self.cluster.crash(node.as_str(), fault::keep(*keep));
-                let (name, cluster) = (node.as_str().to_owned(), self.cluster.clone());
-                steps.later(*down, move |steps| {
-                    if !cluster.member(&name).process.is_running() && !steps.is_over() {
-                        cluster.start(&name, None);
-                    }
-                });
-            }
-            Action::Restore {} => self.restore(steps),
             Action::Write { .. } | Action::Read { .. } | Action::ExpectLeader { .. } => self.request(action, steps),
-            Action::Expect {} | Action::Forbid {} => self.expectations.decide(steps.acting(), true),
-            Action::PauseClients { lasting } => {
-                let pauses = self.cluster.client_pauses.clone();
-                pauses.fetch_add(1, Ordering::Relaxed);
-                let resume = move || _ = pauses.fetch_sub(1, Ordering::Relaxed);
-                return (vec![ActiveFault::Other(Box::new(resume))], *lasting);
-            }
-            Action::Stop { node } => {
-                // At the end of the run, stopped processes start again, so the run waits for this one.
-                let (busy, cluster, name) = (steps.hold(), self.cluster.clone(), node.as_str().to_owned());
-                self.cluster.sim().spawn(async move {
-                    cluster.stop(&name).await;
-                    drop(busy);
-                });
-            }
-            Action::Upgrade { release, every, stores } => self.upgrade(release.as_str(), *every, *stores, steps),
-            _ if action.effect().actor == Actor::Operator => self.admin.step(action.clone(), steps.acting()),
-            _ => return fault::carry_out(&self.cluster, action, steps.acting()),
+            _ => self.admin.step(action.clone(), position),
         }
         (Vec::new(), None)
     }
 
-    /// Restores all stores. The run waits for it, but no longer than the limit.
-    fn restore(&self, steps: &Steps) {
-        let (busy, cluster) = (steps.hold(), self.cluster.clone());
-        self.cluster.sim().spawn(async move {
-            let limit = std::pin::pin!(cluster.sim().sleep(restore::LIMIT));
-            if let Either::Right(((), restore)) = select(std::pin::pin!(restore::restore(&cluster)), limit).await {
-                drop(busy);
-                restore.await;
-            }
-        });
+    fn own_target(&self, action: &Action) -> Option<ProcessId> {
+        let Action::Restart { node, .. } = action else { return None };
+        Some(self.cluster.id(node.as_str()))
+    }
+
+    fn own_sufferers(&self, action: &Action) -> Vec<ProcessId> {
+        let Action::DamageSnapshot { to, .. } = action else { return Vec::new() };
+        filter::stores(&self.cluster, to.as_ref())
+    }
+
+    fn role(&self, role: &str) -> Option<String> {
+        roles::resolve(&self.cluster, role)
+    }
+
+    fn peers(&self) -> Vec<String> {
+        self.cluster.stores()
+    }
+
+    fn upgraded(&self) -> Vec<String> {
+        self.cluster.initial().into_iter().filter(|name| name != crate::plan::Cluster::PD).collect()
+    }
+
+    fn suspended_clients(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn select_messages(&self, action: &Action, rule: Rule) -> Result<Rule, String> {
+        filter::select(&self.cluster, action, rule)
+    }
+
+    fn damageable_len(&self, node: &str, path: &str) -> Option<u64> {
+        let number = self.cluster.id(node).number() as NodeId;
+        self.cluster.recorder().with_state(|state| state.protected_len(number, path))
+    }
+
+    fn restore(&self) -> BoxFuture<'_, ()> {
+        Box::pin(restore::restore(&self.cluster))
+    }
+
+    fn settle(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(settle::running_work(&self.cluster))
+    }
+
+    fn boot(&self) -> BoxFuture<'_, Result<Duration, Failure>> {
+        Box::pin(phases::boot(&self.cluster, &self.admin))
+    }
+
+    fn required(&self) -> Vec<String> {
+        self.cluster.started()
+    }
+
+    fn converge(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async {
+            phases::converge(&self.cluster, &self.admin).await;
+            Ok(())
+        })
     }
 }

@@ -1,12 +1,14 @@
 //! Runs a plan: boots a cluster, carries out the steps, ends all faults, and waits for convergence.
 
-mod phases;
+pub(crate) mod phases;
 
 use harness::run::{Outcome, RunOptions};
 
 use crate::{
     check::deadlines,
-    cluster, describe, mutations,
+    cluster::{self, Cluster},
+    describe, mutations,
+    nemesis::{AdminClient, StoreHooks},
     plan::Plan,
     sim_env::{self, RunConfig},
 };
@@ -24,5 +26,9 @@ pub fn run(plan: &Plan, options: &RunOptions) -> Outcome {
             + setup.converge_within.duration()
             + deadlines::longest_limit(&plan.knobs),
     };
-    sim_env::run(plan, options, &config, phases::phases)
+    sim_env::run(plan, options, &config, |run| {
+        let cluster = Cluster::new(&run);
+        let admin = AdminClient::start(&cluster);
+        sim_env::runner::phases(StoreHooks::new(cluster, admin))
+    })
 }

@@ -8,6 +8,8 @@ use crate::Store;
 
 // Runs, their recorder and their steps.
 pub use sim::run::{ActiveFault, Actor, RunConfig, run};
+// The general steps and the phases of a run.
+pub(crate) use sim::runner;
 // Processes that go on with a run in several ways.
 pub use sim::fork;
 // The allocator of programs.
@@ -30,6 +32,12 @@ pub type Recorder = sim::run::Recorder<Store>;
 
 /// The steps of a plan of the store.
 pub type Steps = sim::run::Steps<Store>;
+
+/// The processes of a run of the store.
+pub(crate) type Runner = runner::Runner<Store>;
+
+/// The roles that every system has.
+pub(crate) const GENERAL_ROLES: &[&str] = sim::run::ROLES;
 
 /// One run of the store.
 pub type Run = sim::run::Run<Store>;

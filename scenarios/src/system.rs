@@ -196,6 +196,7 @@ impl System for Store {
         Words::from([
             ("release", node::release::RELEASES.iter().map(|release| release.name).collect()),
             ("kind of workload", WORKLOADS.to_vec()),
+            (harness::plan::name::ROLES, [sim_env::GENERAL_ROLES, crate::nemesis::ROLES].concat()),
         ])
     }
 

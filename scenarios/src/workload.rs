@@ -10,7 +10,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -50,24 +50,25 @@ pub fn start(cluster: &Arc<Cluster>, over: &Arc<AtomicBool>) {
     let plan = cluster.plan();
     for (number, name) in (1..).zip(plan.setup.workload.client_names()) {
         let (plan, recorder, over) = (plan.clone(), cluster.recorder().clone(), over.clone());
-        let pauses = cluster.client_pauses.clone();
+        let runner = cluster.runner.clone();
         cluster.start_other(&name, move |handle, env| {
             let client = Client::new(&env, PD_ADDRESS, client_options(&plan.knobs));
             let draw = Draw::new(number, plan.setup.workload.clone(), handle.stream("operations"));
             let log = Log::new(handle, recorder.clone(), number as u32, &plan.knobs);
-            work(client, draw, log, env, (over.clone(), pauses.clone()), |_| {})
+            let runner = runner.clone();
+            work(client, draw, log, env, (over.clone(), move || runner.are_clients_paused()), |_| {})
         });
     }
 }
 
-/// Runs the operations of one client until `over` is set, and none while `pauses` is above 0. `done` gets the duration
+/// Runs the operations of one client until `over` is set, and none while `is_paused`. `done` gets the duration
 /// of each.
 pub(crate) async fn work(
     client: Client,
     mut draw: Draw,
     mut log: Log,
     env: node::env::Env,
-    (over, pauses): (Arc<AtomicBool>, Arc<AtomicUsize>),
+    (over, is_paused): (Arc<AtomicBool>, impl Fn() -> bool),
     done: impl Fn(Duration),
 ) {
     // The newest timestamp that this client has seen of each key. A compare-and-swap expects it.
@@ -80,7 +81,7 @@ pub(crate) async fn work(
         if over.load(Ordering::Relaxed) {
             return;
         }
-        if pauses.load(Ordering::Relaxed) > 0 {
+        if is_paused() {
             continue;
         }
         let began = env.now();

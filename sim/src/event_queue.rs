@@ -1,7 +1,7 @@
 //! The event queue: everything that will happen at a later time, in a heap ordered by time and then
 //! by the order of queueing.
 //!
-//! It holds frames in flight, disk calls, timers and restarts. One task, the driver, dispatches the
+//! It holds frames in flight, disk calls, timers, restarts and steps. One task, the driver, dispatches the
 //! events. madsim wakes the driver for the first event only, so thousands of frames need one madsim
 //! timer. The timer itself cannot dispatch them, because madsim holds a lock while it calls back.
 //! The queue also keeps delays below one millisecond, which a new madsim sleep rounds up.
@@ -38,6 +38,8 @@ pub(crate) enum QueuedEvent {
     Wake(Arc<SleepState>),
     /// The supervisor restarts a process, unless the process was started or stopped since.
     Restart(ProcessId, u64),
+    /// A step of the plan begins or ends.
+    Call(Box<dyn FnOnce() + Send>),
 }
 
 /// The time, the order of queueing, and the index in `State::events`.

@@ -106,6 +106,8 @@ struct State {
     last_listeners: BTreeMap<Arc<str>, ProcessId>,
     connections: BTreeMap<u64, (Weak<Pipe>, Weak<Pipe>)>,
     next_connection: u64,
+    /// How often each process has tried to connect.
+    attempts: BTreeMap<ProcessId, u64>,
     /// Arrivals that wait until their link is no longer cut.
     blocked: Vec<Arrival>,
 }
@@ -131,6 +133,7 @@ impl FabricCell {
             last_listeners: BTreeMap::new(),
             connections: BTreeMap::new(),
             next_connection: 1,
+            attempts: BTreeMap::new(),
             blocked: Vec::new(),
         };
         let chain = Mutex::new((Chain::default(), seed.split("rules").stream()));

@@ -8,7 +8,8 @@
 //! |---|---|
 //! | [`world`] | one run: its settings, its end and its result |
 //! | [`simulation`] | what the test controls during a run |
-//! | [`cluster`] | runs a system of several processes with ready-made steps |
+//! | [`cluster`] | declares a system of several nodes, and tests it; start here |
+//! | [`runner`] | the steps and phases of such a system's runs |
 //! | [`process`] | start, stop, crash, restart and pause processes; the supervisor |
 //! | [`clock`] | monotonic time and wall time of a process, with drift and steps |
 //! | [`disk`] | the disk of a process: syncs, crashes and faults |
@@ -120,6 +121,7 @@ pub mod latency;
 mod panics;
 pub mod process;
 pub mod run;
+pub mod runner;
 mod sim_env;
 pub mod simulation;
 #[doc(hidden)]
@@ -130,6 +132,7 @@ pub use harness::seed::{self, Seed, Stream};
 
 pub use crate::{
     allocator::Allocator,
+    cluster::Cluster,
     event::{Event, Observer, TraceStep},
     latency::Latency,
     process::{Exit, Handle, Process, ProcessFailure, ProcessId},

@@ -438,7 +438,10 @@ impl Process {
             let mut state = self.cell.state.lock();
             let started_at = state.main.as_ref().map_or_else(Location::caller, |(_, place)| *place);
             let incarnation = incarnation.number;
-            state.failures.push(ProcessFailure { process, incarnation, true_ns, cause, started_at });
+            let failure = ProcessFailure { process, incarnation, true_ns, cause, started_at };
+            self.core.first_failure.lock().get_or_insert_with(|| failure.clone());
+            self.core.failed.notify_waiters();
+            state.failures.push(failure);
         }
     }
 

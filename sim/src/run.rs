@@ -5,10 +5,11 @@
 //! result.
 
 mod costs;
-mod failed;
+pub(crate) mod failed;
 mod log;
 mod recorder;
 mod redraw;
+mod roles;
 mod steps;
 mod translate;
 
@@ -24,6 +25,7 @@ use harness::{
 };
 
 pub use recorder::Recorder;
+pub use roles::ROLES;
 pub use steps::{ActiveFault, Actor, Busy, Steps};
 
 use crate::{End, Simulation, World, event::Direction};
@@ -133,7 +135,9 @@ where
     };
     let simulated_ns = u64::try_from(ended.simulated.as_nanos()).unwrap_or(u64::MAX);
     let (steps, trace_hash) = (ended.trace.steps, if hashes { ended.trace.hash } else { 0 });
-    if matches!(ended.end, End::Finished(Ok(()))) {
+    let judged_by_system: &[_] = if S::MANAGES_PROCESSES { &[] } else { &ended.failures };
+    // `finish` reports at the time of the last step, which may be that of a failure.
+    if matches!(ended.end, End::Finished(Ok(()))) && judged_by_system.is_empty() {
         let time_ns = ended.trace.last.last().map_or(simulated_ns, |step| step.true_ns);
         recorder.finish(Stamp { step: steps, time_ns });
     }
@@ -141,7 +145,13 @@ where
     let mut recorded = recorder.recorded();
     let events = recorded.file.take();
     let lines = ended.trace.lines().map(|lines| lines.join("\n") + "\n").unwrap_or_default();
-    let judged_by_system: &[_] = if S::MANAGES_PROCESSES { &[] } else { &ended.failures };
+    // A checker may only have seen the consequences of an earlier panic, so the earliest failure is the verdict.
+    if let Some(first) = judged_by_system.first()
+        && recorded.violation.take_if(|violation| first.true_ns < violation.time_ns).is_some()
+        && options.log.is_none()
+    {
+        recorded.timeline.clear();
+    }
     // A process that has failed is often the reason why the run did not end as it should.
     let failure = failed::failure(&ended.refused_calls, judged_by_system, &config.nodes).or(failure(ended.end));
     let outcome = Outcome::new(&plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded);

@@ -4,10 +4,11 @@
 //! [`Handle`](crate::Handle).
 
 use std::{
+    collections::BTreeSet,
     fmt,
     future::Future,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -15,6 +16,7 @@ use std::{
 
 use madsim::runtime::NodeHandle;
 use spin::Mutex;
+use tokio::sync::Notify;
 
 use crate::{
     clock::{ClockCell, Segment, WALL_ORIGIN_NS},
@@ -46,6 +48,11 @@ pub(crate) struct Core {
     /// Whether the trace hashes and keeps its steps.
     pub(crate) hashing: bool,
     over: AtomicBool,
+    /// The first failure of a process, even if the test has looked at it.
+    pub(crate) first_failure: Mutex<Option<ProcessFailure>>,
+    pub(crate) failed: Notify,
+    /// The names of the tasks that each process has started. Only a recording run collects them.
+    pub(crate) task_names: OnceLock<Mutex<BTreeSet<(&'static str, ProcessId)>>>,
 }
 
 impl Core {
@@ -68,6 +75,9 @@ impl Core {
             file_describer,
             hashing: world.hashing,
             over: AtomicBool::new(false),
+            first_failure: Mutex::default(),
+            failed: Notify::new(),
+            task_names: OnceLock::new(),
         });
         core.node.spawn(Driver::new(core.clone()));
         core
@@ -113,6 +123,7 @@ impl Core {
             QueuedEvent::Arrival(arrival) => self.arrive(arrival),
             QueuedEvent::Clock(cell, generation) => cell.fire_timers(self, generation),
             QueuedEvent::Wake(sleep) => sleep.finish(),
+            QueuedEvent::Call(call) => call(),
             QueuedEvent::Restart(process, token) => {
                 if let Some(cell) = self.cell(process) {
                     Process::new(self.clone(), cell).restart_after_backoff(token);
@@ -218,6 +229,22 @@ impl Simulation {
     /// it ends the simulation.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.core.node.spawn(task);
+    }
+
+    /// Calls `call` after `wait_ns` of true time. Unlike a sleeping task, this cannot change the order of earlier
+    /// events, because each poll of a task draws from madsim's one generator.
+    pub(crate) fn call_after(&self, wait_ns: u64, call: impl FnOnce() + Send + 'static) {
+        self.core.queue.push(self.true_ns().saturating_add(wait_ns), QueuedEvent::Call(Box::new(call)));
+    }
+
+    /// Completes when a process has panicked, or has returned an error without being restarted.
+    pub(crate) async fn first_failure(&self) -> ProcessFailure {
+        loop {
+            if let Some(failure) = self.core.first_failure.lock().clone() {
+                return failure;
+            }
+            self.core.failed.notified().await;
+        }
     }
 
     /// Records an event that belongs to no process.

@@ -8,39 +8,22 @@ use node::{cache, client, engine, pd, raftlog, store};
 
 use super::PD_ADDRESS;
 use crate::{
-    plan::{Between, Knobs, Plan, knobs},
-    sim_env::{DiskConfig, Latency, Link},
+    plan::{Knobs, Plan, knobs},
+    sim_env::{DiskConfig, Link, runner},
 };
 
 /// The longest response time, as a multiple of the slowest message and the slowest sync together. A
 /// request passes two stores in both directions and may wait at each.
 const RESPONSE_DELAYS: u64 = 8;
 
-fn latency(between: Between) -> Latency {
-    Latency::between(between.least.0, between.most.0)
-}
-
 /// The disk of every process.
 pub fn disk_config(knobs: &Knobs) -> DiskConfig {
-    DiskConfig {
-        names: latency(knobs.get(knobs::DISK_NAMES)),
-        read: latency(knobs.get(knobs::DISK_READ)),
-        write: latency(knobs.get(knobs::DISK_WRITE)),
-        sync: latency(knobs.get(knobs::DISK_SYNC)),
-        capacity_bytes: knobs.get(knobs::DISK_CAPACITY).0,
-    }
+    runner::knobs::disk_config(knobs, knobs::TABLE)
 }
 
 /// A healthy link between two processes.
 pub fn link(knobs: &Knobs) -> Link {
-    Link {
-        delay: latency(knobs.get(knobs::NET_DELAY)),
-        bytes_per_second: knobs.get(knobs::NET_CAPACITY).0,
-        clogged: false,
-        drop_per_million: knobs.get(knobs::NET_LOSS).as_ppm(),
-        duplicate_per_million: knobs.get(knobs::NET_DUPLICATE).as_ppm(),
-        reorder_per_million: knobs.get(knobs::NET_REORDER).as_ppm(),
-    }
+    runner::knobs::link(knobs, knobs::TABLE)
 }
 
 fn engine(knobs: &Knobs) -> engine::Options {

@@ -18,7 +18,7 @@ use raft::eraftpb::{self, MessageType};
 
 use crate::{
     cluster::Cluster,
-    plan::{Action, FilterAction, MessageKind, Node},
+    plan::{Action, MessageKind, Node},
     sim_env::{ProcessId, Rule, RuleAction},
 };
 
@@ -29,29 +29,16 @@ struct Selection {
     region: Option<RegionId>,
 }
 
-/// The rule of a step `filter`. The error says why it can have no effect.
-pub(super) fn rule(cluster: &Cluster, step: &Action) -> Result<Rule, String> {
-    let Action::Filter { action, message, key, from, to, delay, count, .. } = step else {
-        unreachable!("the step is a filter")
-    };
-    if delay.is_some() && *action != FilterAction::Delay {
-        return Err(format!("`delay` needs the action `delay`, not `{action}`"));
-    }
+/// Restricts the rule of a step `filter` to its kind and region. The error says why it can have no effect.
+pub(super) fn select(cluster: &Cluster, step: &Action, rule: Rule) -> Result<Rule, String> {
+    let Action::Filter { message, key, .. } = step else { unreachable!("the step is a filter") };
     let region_of = |key: &crate::plan::Key| {
         let regions = cluster.recorder().with_state(|state| state.regions());
         let region = regions.iter().find(|region| region.contains(&key.bytes()));
         region.map(|region| region.id).ok_or_else(|| format!("no running store had a region with `{key}`"))
     };
     let selection = Selection { kind: *message, region: key.as_ref().map(region_of).transpose()? };
-    let action = match action {
-        FilterAction::Drop => RuleAction::Drop,
-        FilterAction::Delay => RuleAction::Delay(delay.unwrap_or(FilterAction::DELAY).duration()),
-        FilterAction::Duplicate => RuleAction::Duplicate,
-        FilterAction::Hold => RuleAction::Stall,
-    };
-    let rule = Rule::new(&stores(cluster, from.as_ref())[..], &stores(cluster, to.as_ref())[..], action);
-    let rule = rule.at_most(count.unwrap_or(u64::MAX)).only(move |frame| selection.is_in(frame.bytes));
-    Ok(rule.rewriting(move |frame| selection.take_apart(frame.bytes)))
+    Ok(rule.only(move |frame| selection.is_in(frame.bytes)).rewriting(move |frame| selection.take_apart(frame.bytes)))
 }
 
 /// The rule of a step `damage-snapshot`.
@@ -73,8 +60,7 @@ pub(super) fn damage(cluster: &Cluster, to: Option<&Node>, count: u64, position:
 
 /// The process of a store, or those of all stores.
 pub(super) fn stores(cluster: &Cluster, only: Option<&Node>) -> Vec<ProcessId> {
-    let is_meant = |name: &String| only.map_or(name != crate::plan::Cluster::PD, |only| only.as_str() == name);
-    cluster.plan().setup.cluster.nodes().into_iter().filter(is_meant).map(|name| cluster.id(&name)).collect()
+    only.map_or_else(|| cluster.stores(), |node| vec![node.to_string()]).iter().map(|name| cluster.id(name)).collect()
 }
 
 impl Selection {

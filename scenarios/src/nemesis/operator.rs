@@ -120,7 +120,7 @@ enum Answer {
     /// The recorder, about the step at this position.
     Step(usize),
     /// The steps, which wait for the request of the step at this position.
-    Request(usize, Box<dyn FnOnce(Result<(), String>) + Send + Sync>),
+    Request(usize, oneshot::Sender<Result<(), String>>),
 }
 
 /// Sends commands to the operator.
@@ -165,13 +165,12 @@ impl AdminClient {
                         }
                         counter.fetch_sub(1, Ordering::Relaxed);
                         match (answer, result) {
-                            (Answer::Waiting(answer), result) => drop(answer.send(result)),
+                            (Answer::Waiting(answer) | Answer::Request(_, answer), result) => drop(answer.send(result)),
                             (Answer::Step(position), Err(error)) => recorder.step_did_nothing(position, error),
                             (Answer::Step(position), Ok(())) if took_ns > usual_ns => {
                                 recorder.step_was_late(position, sim.true_ns(), took_ns);
                             }
                             (Answer::Step(_), Ok(())) => {}
-                            (Answer::Request(_, ended), result) => ended(result),
                         }
                     });
                 }
@@ -198,13 +197,8 @@ impl AdminClient {
     }
 
     /// Carries out the `write`, `read` or `expect-leader` at this position, and passes its result to `ended`.
-    pub(super) fn request(
-        &self,
-        action: Action,
-        position: usize,
-        ended: impl FnOnce(Result<(), String>) + Send + Sync + 'static,
-    ) {
-        let _ = self.give(AdminCommand::Step(action), Answer::Request(position, Box::new(ended)));
+    pub(super) fn request(&self, action: Action, position: usize, ended: oneshot::Sender<Result<(), String>>) {
+        let _ = self.give(AdminCommand::Step(action), Answer::Request(position, ended));
     }
 
     /// Sends a command and waits for its end. The error says why it failed.
@@ -529,7 +523,7 @@ impl Operator {
                 mark!(self.env.points, site::CLIENTS_WOULD_ASK_AGAIN, lasted > options.attempt);
                 mark!(self.env.points, site::CLIENTS_WOULD_GIVE_UP, lasted > options.deadline);
             };
-            workload::work(self.client.clone(), draw, log, self.env.clone(), (over.clone(), Arc::default()), done)
+            workload::work(self.client.clone(), draw, log, self.env.clone(), (over.clone(), || false), done)
         });
         let ends = async {
             self.handle.clock().sleep(lasting).await;

@@ -14,10 +14,6 @@ use crate::{
     sim_env::CrashKeep,
 };
 
-/// How long the run waits for a restore before it ends all faults. The restore continues after
-/// that.
-pub(super) const LIMIT: Duration = Duration::from_secs(10);
-
 /// The pause after telling a store to campaign.
 const PAUSE: Duration = Duration::from_millis(250);
 

@@ -16,9 +16,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// How often the end of a run waits for work that follows from earlier work. A cluster may balance its load for ever.
 const ROUNDS_MAX: u32 = 64;
 
-/// Waits for the work that runs now. Returns whether there was any.
-pub(super) async fn running_work(cluster: &Cluster) -> bool {
-    wait(cluster).await != Waited::ForNothing
+/// Waits for the work that runs now. It is an error if there is none.
+pub(super) async fn running_work(cluster: &Cluster) -> Result<(), String> {
+    if wait(cluster).await == Waited::ForNothing { Err("no deadline was running".to_owned()) } else { Ok(()) }
 }
 
 /// Waits for the work that runs now, and for all that follows from it. Clients must have stopped.

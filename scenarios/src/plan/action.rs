@@ -1,9 +1,9 @@
 //! The actions that a step can carry out.
 //!
-//! A new kind of step needs a row in the table, a line in [`Action::effect`], and an arm in the
-//! nemesis or in its operator.
+//! The cluster runner executes the general ones, and the operator executes the rest.
 
 mod effect;
+mod general;
 
 use harness::plan::{Endpoint, Nanos, Node, Nodes, PointAction, Ratio, Sides, SignedNanos, Site};
 

@@ -1,17 +1,10 @@
-//! The phases of a run: boot, steps, healing, convergence.
-//!
-//! First the cluster boots. Then clients work while the steps of the plan take effect. Then all
-//! faults end and the cluster has to converge within the time limit of the plan. The first
-//! violation that a checker reports ends the run in any phase.
+//! The store's first and last phase of a run: it boots before the steps, and has to converge after all faults end.
 //!
 //! A phase itself reports a failure only if no checker can evaluate the run, for example if the cluster does not boot.
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -24,9 +17,8 @@ use crate::{
     cluster::{Cluster, OPERATOR, log_cut_threshold, safe_point_distance},
     cluster_state::Goals,
     event::SimulatorEvent,
-    nemesis::{self, AdminClient, AdminCommand, Latencies, Nemesis, Unanswered, ValueBytes},
+    nemesis::{self, AdminClient, AdminCommand, Latencies, Unanswered, ValueBytes},
     plan::{Action, Key, Keys, Knobs, Nanos, Ratio, Size, Step, knobs},
-    sim_env::{Run, Steps},
     workload,
 };
 
@@ -58,29 +50,9 @@ const HIBERNATE_TICKS: u64 = 10;
 /// The most keys and regions that a failure names.
 const NAMED_MAX: usize = 3;
 
-/// Runs all phases.
-pub async fn phases(run: Run) -> Result<(), Failure> {
-    let sim = run.sim.clone();
-    let cluster = Cluster::new(&run);
-    let admin = AdminClient::start(&cluster);
-    boot(&cluster, &admin).await?;
-    let nemesis = Nemesis::new(cluster.clone(), admin.clone());
-    let expectations = nemesis.expectations.clone();
-    let steps = Steps::new(run, nemesis);
-    let over = Arc::new(AtomicBool::new(false));
-    workload::start(&cluster, &over);
-    steps.begin();
-    expectations.watch();
-    sim.sleep(cluster.plan().setup.workload.lasting.duration()).await;
-    steps.finished().await;
-    over.store(true, Ordering::Relaxed);
-    nemesis::finish(&steps, &cluster);
-    converge(&cluster, &admin).await;
-    expectations.all_checked()
-}
-
-/// Starts all processes and waits until every region of the plan has all its replicas.
-async fn boot(cluster: &Arc<Cluster>, admin: &AdminClient) -> Result<(), Failure> {
+/// Starts all processes, waits until every region has all its replicas, and starts the clients. Returns how long they
+/// work.
+pub(crate) async fn boot(cluster: &Arc<Cluster>, admin: &AdminClient) -> Result<Duration, Failure> {
     for name in cluster.initial() {
         cluster.start(&name, None);
     }
@@ -88,7 +60,9 @@ async fn boot(cluster: &Arc<Cluster>, admin: &AdminClient) -> Result<(), Failure
     let deadline_ns = cluster.sim().true_ns() + BOOT_LIMIT.as_nanos() as u64;
     settle(cluster, deadline_ns).await.map_err(|missing| unbooted(&missing))?;
     let keys = workload::borders(&plan.setup.workload, plan.setup.cluster.regions);
-    split(cluster, admin, keys, deadline_ns).await
+    split(cluster, admin, keys, deadline_ns).await?;
+    workload::start(cluster, &cluster.clients_stop);
+    Ok(plan.setup.workload.lasting.duration())
 }
 
 /// Splits the key space into the regions of the plan.
@@ -136,7 +110,8 @@ async fn settle(cluster: &Cluster, deadline_ns: u64) -> Result<(), Vec<String>> 
 }
 
 /// Waits until the cluster has converged, then reads every key and hashes every replica.
-async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
+pub(crate) async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
+    cluster.clients_stop.store(true, Ordering::Relaxed);
     let sim = cluster.sim();
     let operator = cluster.id(OPERATOR);
     cluster.record(operator, SimulatorEvent::ConvergeStarted {});

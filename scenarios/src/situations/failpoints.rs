@@ -4,15 +4,12 @@ use harness::{Stream, plan::vocabulary};
 
 use super::{
     focus::Focus,
-    step_group::{StepGroup, Steps, any_duration},
+    step_group::{StepGroup, Steps},
 };
 use crate::{
     Store,
-    plan::{
-        Cluster, Nanos, Node, Plan, PlanBuilder,
-        builder::{failpoint, one_of},
-        knobs,
-    },
+    plan::{Cluster, Nanos, Node, Plan, PlanBuilder, builder::failpoint, knobs},
+    sim_env::runner::random::Failpoints,
 };
 
 /// Failpoints that only delay, with the reasons. Their action `return` is not used.
@@ -26,46 +23,20 @@ pub const POINTS_ONLY_WAIT: &[(&str, &str)] = &[
 ];
 
 /// Sets failpoints for the whole run, in one of three plans.
-///
-/// A quarter of all sites get an action, on one store or on all, and each action fires one time in
-/// four.
 pub fn add_permanent(builder: &mut PlanBuilder) {
     if builder.stream("failpoints").ratio(2, 3) {
         return;
     }
-    let stores = builder.plan.setup.cluster.stores;
-    for site in sites(&builder.plan).collect::<Vec<_>>() {
-        let mut stream = builder.seed("site").split(site.name()).stream();
-        if !stream.ratio(1, 4) {
-            continue;
-        }
-        let action = match stream.below(3) {
-            _ if !site.waits() => "25%return".to_owned(),
-            0 if may_return(site) => "25%return".to_owned(),
-            1 if site.waits() => "25%yield".to_owned(),
-            _ if site.waits() => format!("25%sleep({}ms)", stream.range(1..=300)),
-            _ => continue,
-        };
-        let is_everywhere = stream.ratio(1, 4);
-        let one = stream.range(1..=stores);
-        for number in (1..=stores).filter(|number| is_everywhere || *number == one) {
-            builder.at(Nanos::ZERO, failpoint(&Cluster::store(number), site.name(), action.clone()));
-        }
+    for (number, site, action) in
+        sites(&builder.plan).permanent(builder.seed("site"), builder.plan.setup.cluster.stores)
+    {
+        builder.at(Nanos::ZERO, failpoint(&Cluster::store(number), site.name(), action));
     }
 }
 
 /// Sets one failpoint for a while, on one store or on all.
 pub fn temporary(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
-    let sites: Vec<_> = sites(focus.plan).collect();
-    let site = *stream.pick(&sites)?;
-    let share = one_of(stream, &["", "", "50%", "1*", "2*"]);
-    let action = match stream.below(4) {
-        _ if !site.waits() => format!("{share}return"),
-        0 if may_return(site) => format!("{share}return"),
-        1 if site.waits() => "pause".to_owned(),
-        _ if site.waits() => format!("{share}sleep({}ms)", any_duration(stream).0 / 1_000_000),
-        _ => return None,
-    };
+    let (site, action) = sites(focus.plan).temporary(stream)?;
     let lasting = Nanos::millis(stream.range(200..=4_000));
     let nodes = if stream.ratio(1, 3) { focus.stores() } else { vec![focus.store(stream)] };
     let off = |node: &Node| (lasting, failpoint(node, site.name(), "off"));
@@ -101,16 +72,9 @@ pub fn delay_components(
     delay: &str,
     stream: &mut Stream,
 ) -> Steps {
-    // Components with more sites are more likely.
-    let components: Vec<&str> = sites(plan).map(failpoints::Site::component).collect();
-    let any = *stream.pick(&components).expect("the store has failpoints");
-    let component = component.unwrap_or(any);
-    let mut some: Vec<_> = sites(plan).filter(|site| site.component() == component).collect();
-    stream.shuffle(&mut some);
-    some.truncate(stream.range(1..=(some.len() as u64).div_ceil(2)) as usize);
+    let some = sites(plan).of_component(component, delay, stream);
     let mut steps = Vec::new();
-    for (node, site) in nodes.iter().flat_map(|node| some.iter().map(move |site| (node, *site))) {
-        let action = if site.waits() { delay } else { "return" };
+    for (node, (site, action)) in nodes.iter().flat_map(|node| some.iter().map(move |site| (node, site))) {
         steps.push((Nanos::ZERO, failpoint(node, site.name(), action)));
         steps.push((lasting, failpoint(node, site.name(), "off")));
     }
@@ -118,12 +82,8 @@ pub fn delay_components(
 }
 
 /// All sites that a run can reach. A disabled cache has none.
-fn sites(plan: &Plan) -> impl Iterator<Item = &'static failpoints::Site> {
+fn sites(plan: &Plan) -> Failpoints {
     let has_cache = plan.knobs.get(knobs::CACHE_ENABLED);
-    vocabulary::sites::<Store>().filter(move |site| has_cache || site.component() != "cache")
-}
-
-/// Whether the failpoint may return an error.
-fn may_return(site: &failpoints::Site) -> bool {
-    !POINTS_ONLY_WAIT.iter().any(|(name, _)| *name == site.name())
+    let sites = vocabulary::sites::<Store>().filter(|site| has_cache || site.component() != "cache");
+    Failpoints::new(sites.collect(), POINTS_ONLY_WAIT.iter().map(|(name, _)| *name).collect())
 }

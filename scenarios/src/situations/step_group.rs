@@ -4,6 +4,7 @@ use harness::Stream;
 
 use super::regions;
 use crate::plan::{Action, Keep, Nanos, On, PlanBuilder, When, builder::one_of};
+pub use crate::sim_env::runner::random::any_duration;
 
 /// Steps, each with the time since the beginning of the group.
 pub type Steps = Vec<(Nanos, Action)>;
@@ -68,12 +69,6 @@ pub fn one(action: Action) -> Steps {
 /// The duration of a fault that ends by itself.
 pub fn fault_duration(stream: &mut Stream) -> Nanos {
     Nanos::millis(stream.range(50..=4_000))
-}
-
-/// A duration between 1 ms and 4 s. Its order of magnitude is drawn first.
-pub fn any_duration(stream: &mut Stream) -> Nanos {
-    let (least, most) = one_of(stream, &[(1, 10), (10, 100), (100, 1_000), (1_000, 4_000)]);
-    Nanos::millis(stream.range(least..=most))
 }
 
 /// A short pause, or none.

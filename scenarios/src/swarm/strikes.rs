@@ -1,14 +1,14 @@
 //! Strikes: faults that hit a process exactly when it reports a fact or performs a file operation.
 //!
-//! Faults at random times mostly hit common states, and situations hit only the facts that their authors thought of.
-//! Strikes choose uniformly among all kinds of facts, and all operations on each kind of file, so a new fact
-//! automatically becomes a target. Many targets never occur in a given run, so a plan with strikes has about a dozen.
+//! Situations hit only the facts that their authors thought of, but strikes choose among all of the runner's targets.
+//! Many targets never occur in a given run, so a plan with strikes has about a dozen.
 
 use harness::{Stream, System as _};
 
 use crate::{
     Store,
     plan::{Action, Cluster, Nanos, Node, On},
+    sim_env::runner::random::{Target, declared_targets},
     situations::{
         facts::nth,
         faults::{FILES, cut_off},
@@ -23,17 +23,13 @@ pub(super) struct Targets(Vec<(On, bool)>);
 impl Targets {
     /// All targets. Facts for which `can_occur` is false are left out.
     pub(super) fn new(within: Nanos, can_occur: impl Fn(&str) -> bool) -> Self {
-        let facts = Store::facts().into_iter().filter(|fact| can_occur(fact.name));
-        let mut all: Vec<_> = facts.map(|fact| (On::new(fact.name, within), fact.component == "placement")).collect();
-        for event in harness::event::file_events() {
-            let on = On::new(event.name, within);
-            all.push((on.clone(), true));
-            match event.name {
-                "dir-synced" => all.push((on, false)),
-                name => {
-                    let field = if name == "file-renamed" { "to" } else { "path" };
-                    all.extend(FILES.map(|files| (on.clone().with(field, files), false)));
-                }
+        let facts: Vec<_> = Store::facts().into_iter().filter(|fact| can_occur(fact.name)).collect();
+        let mut all = Vec::new();
+        for Target { on, component, .. } in declared_targets(&facts, &FILES, within) {
+            // The patterns match only the files of stores.
+            all.push((on.clone(), component == "placement" || (component == "disk" && on.fields.is_empty())));
+            if on.fact == "dir-synced" {
+                all.push((on, false));
             }
         }
         Self(all)

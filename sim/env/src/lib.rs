@@ -57,6 +57,9 @@ use std::{fmt, future::Future, pin::Pin, sync::Arc, time::Duration};
 
 pub use bytes::Bytes;
 pub use failpoints::Points;
+// `facts!` uses these paths, so that its callers need no further dependencies.
+#[doc(hidden)]
+pub use {events::fact_table, serde};
 
 pub use crate::{
     clock::{Clock, Instant},

@@ -11,6 +11,7 @@
 //! | [`read`] | reads facts from JSON |
 //! | [`header`] | the first line of an event file |
 //! | [`wildcard`] | patterns with `*` |
+//! | `table` | the facts of users' systems |
 //! | `message` | what a simulated network did with a message |
 
 #![doc(hidden)]
@@ -20,6 +21,7 @@ pub mod header;
 mod message;
 pub mod read;
 pub mod spec;
+mod table;
 pub mod wildcard;
 
 use std::borrow::Cow;
@@ -32,6 +34,7 @@ pub use read::Fields;
 #[doc(hidden)]
 pub use serde;
 pub use spec::{FactSpec, FieldKind};
+pub use table::Facts;
 
 /// An event that metrics and traces can name.
 pub trait NamedEvent {

@@ -40,6 +40,10 @@ pub struct AnySystem {
     pub(crate) name: &'static str,
     /// Whether the system can generate plans only from a system file, as is the case for installed programs.
     pub(crate) needs_system_file: bool,
+    /// Whether random plans need a recording run although there is no system file. See [`System::aiming`].
+    pub(crate) aims_faults: bool,
+    /// See [`Aiming::is_declared`](crate::aiming::Aiming::is_declared).
+    pub(crate) is_declared: bool,
     /// The default real-time limit for one run (`--run-timeout`).
     pub(crate) run_timeout: Duration,
     /// The shell command that starts this binary, such as `cargo reenact`, for the commands that reports suggest.
@@ -90,6 +94,8 @@ impl AnySystem {
         Box::leak(Box::new(Self {
             name: S::NAME,
             needs_system_file: S::NEEDS_SYSTEM_FILE,
+            aims_faults: S::aiming().is_some(),
+            is_declared: S::aiming().is_some_and(|aiming| aiming.is_declared),
             run_timeout: S::RUN_TIMEOUT,
             command: S::command(),
             setup_keys: S::Setup::KEYS,
@@ -116,8 +122,8 @@ impl AnySystem {
 
     /// Returns the scenarios to run if the user names none: the system's own scenarios, or random plans if it has none.
     pub(crate) fn default_scenarios(&self) -> Vec<&'static str> {
-        // Leave out the last scenario, which generates random plans, unless it is the only one.
-        let count = (self.scenarios.len() - 1).max(1);
+        // The last scenario generates random plans.
+        let count = self.scenarios.len() - usize::from(self.scenarios.len() > 1 && !self.is_declared);
         self.scenarios[..count].iter().map(|(name, _)| *name).collect()
     }
 

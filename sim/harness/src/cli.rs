@@ -17,6 +17,8 @@
 //! | `input`, `seeds`, `exit` | validation of plan files and names, seed ranges, exit statuses |
 //! | `overwrite` | decides whether an output may replace an existing file |
 //! | `tested` | selects the system under test, and generates its plans |
+//! | `aimed_plans` | the recording run of a Rust system |
+//! | `invocation` | the command line inside a test binary |
 //! | `regression_plan` | a saved plan as a regression test for a later build |
 //! | `current_build` | the options that run a saved plan against the current build |
 //! | `fix_confidence` | the statistics that decide whether a failure is fixed |
@@ -31,6 +33,7 @@
 
 #[doc(hidden)]
 pub mod activity;
+mod aimed_plans;
 #[doc(hidden)]
 pub mod auxiliary_runs;
 #[doc(hidden)]
@@ -52,6 +55,8 @@ mod focus;
 mod fuzz;
 mod help;
 pub mod input;
+#[doc(hidden)]
+pub mod invocation;
 mod known;
 mod list;
 #[doc(hidden)]
@@ -193,7 +198,7 @@ pub fn main_with<S: System, C: Commands>() -> ExitCode {
 /// [`System::NAME`].
 pub fn main_of<C: Commands>(systems: &[&'static AnySystem]) -> ExitCode {
     let program = Program::new::<C>(systems);
-    program.execute(&program.command().get_matches())
+    program.execute(&program.command().get_matches_from(invocation::arguments()))
 }
 
 /// Runs the command only if it is meant for system `S`, for a program that also has another command line.

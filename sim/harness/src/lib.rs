@@ -14,6 +14,7 @@
 //! | [`plan`] | all inputs to a run, as a value and as TOML text |
 //! | [`scenario`] | named plan generators |
 //! | [`generate`] | generates random plans from a system's kinds of steps |
+//! | [`aiming`] | the recording run of a Rust system |
 //! | [`event`] | the events that checkers see, and event files |
 //! | [`check`] | the checker framework |
 //! | [`recorder`] | passes each event of a run to checkers, triggers and waiting steps |
@@ -44,6 +45,8 @@
 //! The harness depends on neither the store nor a simulator. A system may execute its plans in any way, as long as its
 //! runs are deterministic.
 
+#[doc(hidden)]
+pub mod aiming;
 #[doc(hidden)]
 pub mod any;
 #[doc(hidden)]
@@ -90,7 +93,7 @@ pub mod verdict;
 
 // The exported macros use serde through this path, so their callers need not depend on it.
 #[doc(hidden)]
-pub use serde;
+pub use {events::fact_table, serde};
 
 // The exported macros refer to this crate as `harness`. This alias lets the `counter` module use them, too.
 extern crate self as harness;

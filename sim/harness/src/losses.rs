@@ -13,7 +13,7 @@ use std::{
 use crate::{
     cli::{auxiliary_runs, campaign::interrupt},
     plan::Plan,
-    run::{Outcome, RunOptions},
+    run::{Outcome, RunOptions, RunStats},
     survival::{DiskModel, Lost, OtherLoss, OtherLosses, PowerLoss},
     system::System,
 };
@@ -35,6 +35,12 @@ const ATTEMPTS_PER_MODEL: u64 = 10;
 
 /// The maximum number of lost writes that an explanation lists for one power loss.
 const LISTED_WRITES_MAX: usize = 20;
+
+/// The name under which the simulator counts a sync that a fault made fail or wait.
+const SYNC_FAULT: &str = "disk-sync";
+
+/// Replaces [`NOTHING_LOST`] after such a fault. No override restores the data of a failed sync.
+const LOST_IN_SYNC: &str = "no pending write needs to be lost, but a power loss also drops the data of a failed sync";
 
 /// If the search for lost writes ended early, the explanation is cut to this many lines for all power losses together.
 const UNFINISHED_LINES_MAX: usize = 6;
@@ -93,7 +99,7 @@ pub fn explain_with<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, effo
     let model = reproduction.model;
     let power_losses = search.minimize_lost_writes(reproduction);
 
-    let mut lines = describe(model, &power_losses, original.stats.began_ns);
+    let mut lines = describe(model, &power_losses, &original.stats);
     if search.is_cut_short {
         // Keep the last line, which names the disk model, and never replace just one line with a count.
         if lines.len() > UNFINISHED_LINES_MAX + 2 {
@@ -243,14 +249,14 @@ fn lost_writes(power_loss: &PowerLoss) -> BTreeSet<u32> {
 }
 
 /// Returns the report lines that list the lost writes of each power loss, followed by the disk model. As in the rest of
-/// a report, times are relative to `began_ns`, when the plan's steps began.
-fn describe(model: DiskModel, power_losses: &[PowerLoss], began_ns: u64) -> Vec<String> {
+/// a report, times count from the start of the plan's steps.
+fn describe(model: DiskModel, power_losses: &[PowerLoss], stats: &RunStats) -> Vec<String> {
     let mut lines = Vec::new();
     for loss in power_losses.iter().filter(|loss| !loss.lost.is_empty()) {
         lines.push(format!(
             "smallest set of unsynced writes on {} whose loss at {:.3}s reproduces this ({} of {}):",
             loss.process,
-            loss.time_ns.saturating_sub(began_ns) as f64 / 1e9,
+            loss.time_ns.saturating_sub(stats.began_ns) as f64 / 1e9,
             loss.lost.len(),
             loss.pending
         ));
@@ -261,7 +267,7 @@ fn describe(model: DiskModel, power_losses: &[PowerLoss], began_ns: u64) -> Vec<
     }
 
     if lines.is_empty() {
-        lines.push(NOTHING_LOST.to_owned());
+        lines.push(if stats.faults_fired.contains_key(SYNC_FAULT) { LOST_IN_SYNC } else { NOTHING_LOST }.to_owned());
     }
     lines.push(format!("the safest disk model that reproduces the failure: {model}"));
     lines

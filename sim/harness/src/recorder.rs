@@ -45,6 +45,7 @@ use self::{
     waiting::WaitingStep, withheld::LaterViolations,
 };
 use crate::{
+    aiming,
     check::{Checks, Tally, UnknownCheck, Violation},
     costs::Costs,
     event::{Body, Event, Header, NodeId, SimulatorEvent, file},
@@ -122,6 +123,8 @@ struct Inner<S: System> {
     event_file: Option<Vec<u8>>,
     /// All events and network messages, for the HTML report. `None` unless the run's options ask for a report.
     recording: Option<Recording<S>>,
+    /// The targets for faults. `None` unless this is a recording run.
+    targets: Option<aiming::Recording>,
 }
 
 /// A violation, and the point in the run at which it was detected.
@@ -200,6 +203,9 @@ impl<S: System> Inner<S> {
     /// A full timeline that the user asked for replaces the short one. A full timeline that was only collected in case
     /// of a failure is returned in the [`Story`] for the report, if the run did fail.
     fn take_timelines(&mut self) -> (Vec<String>, Option<Box<Story>>) {
+        if let Some(targets) = &self.targets {
+            return (targets.to_timeline(), None);
+        }
         let mut story = None;
         if let Some(full_timeline) = self.full_timeline.take() {
             let was_requested = full_timeline.was_requested;
@@ -258,6 +264,7 @@ impl<S: System> EventRecorder<S> {
                 counters,
                 event_file,
                 recording,
+                targets: (options.log.as_deref() == Some(aiming::LOG_FILTER)).then(aiming::Recording::default),
             }),
             runner: OnceLock::new(),
             violated: Notify::new(),
@@ -290,6 +297,10 @@ impl<S: System> EventRecorder<S> {
             }
             if let Some(recording) = &mut inner.recording {
                 recording.event(at.step, event.clone());
+            }
+
+            if let Some(targets) = &mut inner.targets {
+                targets.add(&event);
             }
 
             match &event.body {
@@ -425,6 +436,12 @@ impl<S: System> EventRecorder<S> {
     /// Calls `access` with the state that all checkers share. `access` must not use the recorder.
     pub fn with_context<T>(&self, access: impl FnOnce(&S::Context) -> T) -> T {
         access(self.inner.lock().checks.context())
+    }
+
+    /// Calls `access` with the targets for faults, if this is a recording run. `access` must not use the recorder.
+    #[doc(hidden)]
+    pub fn with_targets<T>(&self, access: impl FnOnce(&mut aiming::Recording) -> T) -> Option<T> {
+        self.inner.lock().targets.as_mut().map(access)
     }
 
     /// Returns each checker's statistics so far, such as how many events it had to check.

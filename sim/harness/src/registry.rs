@@ -182,5 +182,5 @@ fn knob_entries<S: System>() -> Vec<Entry> {
             .with("default", knob.default.to_string())
             .with("range", knob.range())
     };
-    S::knobs().iter().map(entry).collect()
+    S::knobs().iter().chain(S::Action::KNOBS).map(entry).collect()
 }

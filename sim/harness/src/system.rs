@@ -20,6 +20,7 @@ use failpoints::Points;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
+    aiming::Aiming,
     any::Backend,
     check::CheckSpec,
     cli::{
@@ -187,7 +188,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// Returns the steps, knobs, faults and so on that random plans deliberately omit, so that campaigns do not report
     /// them as gaps in coverage.
     fn left_out() -> Vec<LeftOut> {
-        Vec::new()
+        Self::aiming().map_or_else(Vec::new, |aiming| (aiming.left_out)())
     }
 
     /// Returns the names that changed after a release. Plans and event files may still use the old ones.
@@ -241,6 +242,12 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// Makes all later runs depend on the kernel's randomness, to test that the `determinism` command notices.
     #[doc(hidden)]
     fn leak_entropy() {}
+
+    /// Returns the generator of random plans, if it needs a recording run. It replaces that of [`System::swarm`].
+    #[doc(hidden)]
+    fn aiming() -> Option<Aiming<Self>> {
+        None
+    }
 
     /// Returns the system's own implementation of the interface that commands call. Without one, commands use the
     /// members of this trait and of `External`.

@@ -88,6 +88,9 @@ impl Handle {
 
     /// Starts a task that [`Process::hold_task`] finds by its name.
     pub(crate) fn spawn_named(&self, name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>) -> Task {
+        if let Some(names) = self.core.task_names.get() {
+            names.lock().insert((name, self.id()));
+        }
         let process = Process { core: self.core.clone(), cell: self.cell.clone() };
         Task { abort: spawn_on(&process, &self.incarnation, name, task) }
     }

@@ -24,7 +24,7 @@ struct Problem {
 
 /// The failure of a run with these refused calls and failed processes. `names` are those of all
 /// processes, by number.
-pub(super) fn failure(calls: &[RefusedCall], failed: &[ProcessFailure], names: &[String]) -> Option<Failure> {
+pub(crate) fn failure(calls: &[RefusedCall], failed: &[ProcessFailure], names: &[String]) -> Option<Failure> {
     // A refused call often causes a panic or an error later, so it comes first.
     let mut problems = calls.iter().map(|call| refused(call, names)).chain(failed.iter().map(ended));
     let Problem { check, what, remedy } = problems.next()?;

@@ -1,6 +1,13 @@
 //! Connects the event recorder of a run with the simulator.
 
-use std::{fmt::Debug, ops::Deref, sync::Arc};
+use std::{
+    fmt::Debug,
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use env::{Env, EventSink};
 use harness::{
@@ -18,8 +25,10 @@ use crate::{
 /// Records the events of a simulated run.
 pub struct Recorder<S: System> {
     events: Arc<EventRecorder<S>>,
-    /// The number of processes that the recorded events can name.
-    processes: usize,
+    /// The number of facts of each process that the recorded events can name.
+    fact_counts: Vec<AtomicU64>,
+    /// Whether the run reports the starts of processes itself, with their releases.
+    pub(crate) reports_starts: AtomicBool,
     /// Whether the trace keeps the contents of facts, for printing.
     detailed: bool,
     /// Whether the run is made for a report.
@@ -32,7 +41,9 @@ impl<S: System> Recorder<S> {
     /// the contents of facts.
     pub fn new(events: Arc<EventRecorder<S>>, processes: usize, detailed: bool) -> Arc<Self> {
         let wants_messages = events.wants_messages();
-        Arc::new(Self { events, processes, detailed, wants_messages, costs: Counts::default() })
+        let fact_counts = (0..processes).map(|_| AtomicU64::new(0)).collect();
+        let reports_starts = AtomicBool::new(S::MANAGES_PROCESSES);
+        Arc::new(Self { events, fact_counts, reports_starts, detailed, wants_messages, costs: Counts::default() })
     }
 
     /// The environment of one incarnation, with the failpoints of the system and the defects of the
@@ -59,8 +70,15 @@ impl<S: System> Recorder<S> {
         };
         // The facts of a dead incarnation have no stamp.
         if let Some(at) = handle.record_with(event) {
+            if let Some(count) = self.fact_counts.get(handle.id().number() as usize) {
+                count.store(count.load(Relaxed) + 1, Relaxed);
+            }
             self.events.record(node_id(handle.id()), handle.incarnation(), stamp(at), Body::Node(fact));
         }
+    }
+
+    pub(crate) fn fact_count(&self, process: ProcessId) -> u64 {
+        self.fact_counts[process.number() as usize].load(Relaxed)
     }
 
     /// Records an event that a client reports. `name` and `digest` identify it in the trace.
@@ -95,7 +113,7 @@ fn stamp(at: Stamp) -> harness::recorder::Stamp {
     harness::recorder::Stamp { step: at.step, time_ns: at.true_ns }
 }
 
-fn node_id(process: ProcessId) -> NodeId {
+pub(super) fn node_id(process: ProcessId) -> NodeId {
     NodeId::try_from(process.number()).unwrap_or(0)
 }
 
@@ -119,9 +137,9 @@ impl<S: System> Observer for Recorder<S> {
         if let Some(fault) = translate::fault(step) {
             self.fault(fault);
         }
-        if let Some(event) = translate::event(step, !S::MANAGES_PROCESSES) {
+        if let Some(event) = translate::event(step, !self.reports_starts.load(Relaxed)) {
             assert!(
-                usize::from(node_id(step.process)) < self.processes,
+                usize::from(node_id(step.process)) < self.fact_counts.len(),
                 "the run has a process that `RunConfig::nodes` does not name; add it with `RunConfig::with_process`"
             );
             let at = Stamp { step: step.number, true_ns: step.true_ns };

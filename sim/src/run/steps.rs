@@ -13,10 +13,11 @@ use harness::{
     event::SimulatorEvent,
     plan::{Action as _, Nanos, When},
     recorder::StepRunner,
+    system::Setup as _,
 };
 use spin::Mutex;
 
-use super::Run;
+use super::{Run, recorder::node_id};
 use crate::{ProcessId, disk::FaultGuard, fabric::RuleGuard};
 
 /// How often [`Steps::finished`] checks whether a step is left.
@@ -37,6 +38,17 @@ pub trait Actor<S: System>: Send + Sync + 'static {
     /// The processes that suffer from the action while its fault lasts.
     fn sufferers(&self, action: &S::Action) -> Vec<ProcessId> {
         self.process(action).into_iter().collect()
+    }
+
+    /// The process that has one of the system's own roles now, such as `leader`.
+    fn role(&self, role: &str) -> Option<String> {
+        let _ = role;
+        None
+    }
+
+    /// Is called when the step at `position` begins to wait for its fact.
+    fn wait_begins(&self, position: usize) {
+        let _ = position;
     }
 }
 
@@ -82,9 +94,13 @@ impl ActiveFault {
 
 /// The steps of one run.
 pub struct Steps<S: System> {
-    run: Run<S>,
-    actor: Box<dyn Actor<S>>,
+    pub(super) run: Run<S>,
+    pub(super) actor: Box<dyn Actor<S>>,
+    /// The names that are no roles.
+    pub(super) endpoints: Vec<String>,
     state: Mutex<State>,
+    /// The actions of the steps that have fired, by position, with their roles resolved.
+    fired: Mutex<Vec<Option<S::Action>>>,
     /// A reference to itself, for tasks that outlive a call.
     me: Weak<Self>,
 }
@@ -109,8 +125,9 @@ impl<S: System> Steps<S> {
     /// The steps of a run's plan. None takes effect before [`Steps::begin`].
     pub fn new(run: Run<S>, actor: impl Actor<S>) -> Arc<Self> {
         let state = State { done: vec![false; run.plan.steps.len()], ..State::default() };
-        let steps =
-            Arc::new_cyclic(|me| Self { run, actor: Box::new(actor), state: Mutex::new(state), me: Weak::clone(me) });
+        let (endpoints, fired) = (run.plan.setup.endpoints(), Mutex::new(vec![None; run.plan.steps.len()]));
+        let (actor, state) = (Box::new(actor), Mutex::new(state));
+        let steps = Arc::new_cyclic(|me| Self { run, actor, endpoints, state, fired, me: Weak::clone(me) });
         let runner: Arc<dyn StepRunner> = steps.clone();
         steps.run.recorder.set_runner(Arc::downgrade(&runner));
         steps
@@ -119,16 +136,43 @@ impl<S: System> Steps<S> {
     /// Starts the timers of the steps, and lets steps wait for their facts.
     pub fn begin(&self) {
         self.run.recorder.begin(self.run.sim.true_ns());
+        self.schedule_followers(None);
+    }
+
+    /// Starts the timers and waits of the steps after the one with this number, or of those that follow no step.
+    fn schedule_followers(&self, number: Option<u64>) {
         for (position, step) in self.run.plan.steps.iter().enumerate() {
-            if let When::At(at) = step.when {
-                self.later(at, move |steps| steps.carry_out(position));
+            match &step.when {
+                When::At(at) if number.is_none() => self.later(*at, move |steps| steps.carry_out(position)),
+                When::After { step, wait } if number == Some(*step) => {
+                    self.later(*wait, move |steps| steps.carry_out(position));
+                }
+                When::On(on) if number == on.after => {
+                    if let Some(role) = on.node.as_ref().map(|node| node.as_str()).filter(|name| self.is_role(name)) {
+                        let Some(name) = self.resolve(role, position) else {
+                            self.run.recorder.step_did_nothing(position, format!("no process was `{role}`"));
+                            continue;
+                        };
+                        self.run.recorder.set_awaited_process(position, node_id(self.run.sim.process(&name).id()));
+                    }
+                    self.actor.wait_begins(position);
+                }
+                _ => {}
             }
         }
+    }
+
+    pub(super) fn fired_action(&self, position: usize) -> Option<S::Action> {
+        self.fired.lock()[position].clone()
     }
 
     /// Whether a step may still take effect, or an action has not ended.
     pub fn is_busy(&self) -> bool {
         self.state.lock().outstanding > 0 || self.run.recorder.is_waiting(self.run.sim.true_ns())
+    }
+
+    pub(crate) fn has_active_faults(&self) -> bool {
+        self.state.lock().faults.values().any(|faults| !faults.is_empty())
     }
 
     /// Completes when no step is left.
@@ -157,7 +201,7 @@ impl<S: System> Steps<S> {
 
     /// Ends the faults of the steps whose actions `is_meant` accepts. Returns the number of these steps.
     pub fn end_faults_of(&self, is_meant: impl Fn(&S::Action) -> bool) -> usize {
-        let is_meant = |position: &usize, _: &mut _| is_meant(&self.run.plan.steps[*position].action);
+        let is_meant = |position: &usize, _: &mut _| self.fired_action(*position).is_some_and(|it| is_meant(&it));
         let ended: Vec<_> = self.state.lock().faults.extract_if(.., is_meant).collect();
         let count = ended.len();
         ended.into_iter().for_each(|(position, faults)| self.end(position, faults));
@@ -178,13 +222,7 @@ impl<S: System> Steps<S> {
     /// Begins the waits of the steps `after` the one at this position.
     pub fn release_followers(&self, position: usize) {
         self.run.recorder.start_waiting_after(position, self.run.sim.true_ns());
-        for (next, step) in self.run.plan.steps.iter().enumerate() {
-            if let When::After { step: earlier, wait } = step.when
-                && earlier == position as u64 + 1
-            {
-                self.later(wait, move |steps| steps.carry_out(next));
-            }
-        }
+        self.schedule_followers(Some(position as u64 + 1));
     }
 
     fn end(&self, position: usize, faults: Vec<ActiveFault>) {
@@ -199,13 +237,31 @@ impl<S: System> Steps<S> {
 
     /// Calls `then` after some time. Until then the steps count as busy.
     pub fn later(&self, wait: Nanos, then: impl FnOnce(&Arc<Self>) + Send + 'static) {
-        let (busy, sim) = (self.hold(), self.run.sim.clone());
-        self.run.sim.spawn(async move {
-            if wait > Nanos::ZERO {
-                sim.sleep(wait.duration()).await;
-            }
+        let busy = self.hold();
+        self.run.sim.call_after(wait.0, move || {
             if let Some(steps) = busy.0.upgrade() {
                 then(&steps);
+            }
+        });
+    }
+
+    /// Runs `work` as a task. Until it ends, the steps count as busy.
+    pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let busy = self.hold();
+        self.run.sim.spawn(async move {
+            work.await;
+            drop(busy);
+        });
+    }
+
+    /// Like [`Steps::spawn`], but the steps `after` the acting one wait for `work`. Call it from [`Actor::act`].
+    pub fn spawn_before_followers(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let (position, steps) = (self.acting(), self.me.clone());
+        self.postpone_followers();
+        self.spawn(async move {
+            work.await;
+            if let Some(steps) = steps.upgrade() {
+                steps.release_followers(position);
             }
         });
     }
@@ -218,8 +274,8 @@ impl<S: System> Steps<S> {
 
     /// Tells the checkers that a fault lasts, or that it has ended.
     fn report(&self, position: usize, change: &str) {
-        let action = &self.run.plan.steps[position].action;
-        for process in self.actor.sufferers(action) {
+        let action = self.fired_action(position).expect("the step has a fault");
+        for process in self.actor.sufferers(&action) {
             let kind = format!("{change}: {}", action.kind());
             let event = SimulatorEvent::FaultInjected { kind: kind.as_str().into() };
             self.run.recorder.simulator(self.run.sim.stamp_now(), process, 0, event);
@@ -234,7 +290,15 @@ impl<S: System> Steps<S> {
             }
         }
         let Run { sim, plan, recorder } = &self.run;
-        let action = &plan.steps[position].action;
+        let action = &match self.resolve_roles(position) {
+            Ok(action) => action,
+            Err(role) => {
+                recorder.step_done(position, &plan.steps[position].action, sim.true_ns());
+                recorder.step_did_nothing(position, format!("no node had the role `{role}`"));
+                return self.release_followers(position);
+            }
+        };
+        self.fired.lock()[position] = Some(action.clone());
         recorder.fault(action.kind());
         recorder.step_done(position, action, sim.true_ns());
         if let Some(process) = self.actor.process(action) {

@@ -3,10 +3,12 @@
 //! They share one test binary, because each additional binary takes as long to compile as all of its tests.
 
 mod cluster;
+mod declared;
 mod disk_model;
 mod env;
 mod host;
 mod outcome;
 mod raft;
+mod runner;
 mod script;
 mod world;

@@ -7,6 +7,7 @@ use std::{marker::PhantomData, path::Path};
 
 use super::{AnyPlan, AnySystem};
 use crate::{
+    aiming::Recording,
     cli::{
         self,
         defects::{Ended, Mutations, Tried},
@@ -50,6 +51,10 @@ pub(crate) trait TypedOperations: Sync {
     /// Generates a plan with the scenario's own generator, rather than with the planner of a system file. Panics if the
     /// scenario does not exist.
     fn generate(&self, system: &'static AnySystem, request: PlanRequest<'_>, options: &GenerateOptions) -> AnyPlan;
+    /// Returns the plan of the recording run. Panics unless the system [aims its faults](System::aiming).
+    fn recording_plan(&self, system: &'static AnySystem) -> AnyPlan;
+    /// Generates a random plan whose faults are aimed with `recording`. Panics unless the system aims its faults.
+    fn aim(&self, system: &'static AnySystem, seed: u64, options: &GenerateOptions, recording: &Recording) -> AnyPlan;
     /// Returns a copy of `setup` that runs the programs in the `--path` and `--upgrade-path` directories.
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
     /// Returns the variants of `plan` that differ in one choice. A choice is a list of values in the system file
@@ -180,6 +185,17 @@ impl<S: System> TypedOperations for PhantomData<S> {
             None => (scenario.generate)(seed, options),
         };
         AnyPlan::new(system, plan)
+    }
+
+    fn recording_plan(&self, system: &'static AnySystem) -> AnyPlan {
+        AnyPlan::new(system, (S::aiming().expect("the system aims its faults").recording_plan)())
+    }
+
+    fn aim(&self, system: &'static AnySystem, seed: u64, options: &GenerateOptions, recording: &Recording) -> AnyPlan {
+        AnyPlan::new(
+            system,
+            (S::aiming().expect("the system aims its faults").generate)(seed, options, Some(recording)),
+        )
     }
 
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)> {

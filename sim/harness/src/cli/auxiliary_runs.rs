@@ -8,16 +8,20 @@ use crate::{System, plan::Nanos};
 /// Returns the real time that an auxiliary run may take. `--run-timeout` only raises it, because a recording run can
 /// take much longer than the plans for which the user chose that timeout.
 pub fn limit<S: System>() -> Duration {
-    let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
-    requested_timeout(arguments).unwrap_or_default().max(S::RUN_TIMEOUT)
+    requested_limit().map(Nanos::duration).unwrap_or_default().max(S::RUN_TIMEOUT)
+}
+
+/// Returns this command's `--run-timeout`.
+pub(super) fn requested_limit() -> Option<Nanos> {
+    requested_timeout(super::invocation::arguments().map(|argument| argument.to_string_lossy().into_owned()))
 }
 
 /// Returns the value of `--run-timeout` in a command line that clap has accepted.
-fn requested_timeout(arguments: impl Iterator<Item = String>) -> Option<Duration> {
+fn requested_timeout(arguments: impl Iterator<Item = String>) -> Option<Nanos> {
     let mut options = arguments.take_while(|argument| argument != "--");
     let option = options.find(|option| option.split('=').next() == Some("--run-timeout"))?;
     let value = option.split_once('=').map(|(_, value)| value.to_owned()).or_else(|| options.next())?;
-    value.parse().ok().map(Nanos::duration)
+    value.parse().ok()
 }
 
 #[cfg(test)]
@@ -33,7 +37,7 @@ mod tests {
             ("reenact run a.toml", None),
         ] {
             let found = requested_timeout(line.split(' ').map(str::to_owned));
-            assert_eq!(found, seconds.map(Duration::from_secs), "{line}");
+            assert_eq!(found, seconds.map(Nanos::secs), "{line}");
         }
     }
 }

@@ -9,7 +9,10 @@ use std::path::Path;
 pub fn command(cargo_command: &str) -> String {
     // cargo sets this variable for the programs that it runs.
     let is_run_by_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
-    choose_command(cargo_command, std::env::args_os().next().map(|name| word(Path::new(&name))), is_run_by_cargo)
+    let name = std::env::args_os().next().map(|name| word(Path::new(&name)));
+    let mut words = vec![choose_command(cargo_command, name, is_run_by_cargo)];
+    words.extend(super::invocation::selection().iter().map(|argument| word(Path::new(argument))));
+    words.join(" ")
 }
 
 /// Returns the words with which suggested commands start this program: `name`, which is its `argv[0]`, or else

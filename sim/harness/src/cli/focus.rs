@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use crate::{
     GenerateOptions, Seed,
-    any::{AnyPlan, AnyPlanner, AnySystem},
+    any::{AnyPlan, AnyPlanner, PlanningResult},
     cli::{
         campaign::{known, pool::FinishedJob},
         input::{self, Refused},
         output::{any_failure, text::BAR},
+        tested::TestedSystem,
     },
     event::wildcard,
 };
@@ -58,40 +59,41 @@ impl Focus {
 /// instead could break the rules that the system's generator follows. `scenarios` are those on the command line; only
 /// the scenario for random plans is allowed.
 pub(super) fn step_filtering_planner(
-    system: &'static AnySystem,
+    tested: TestedSystem,
     kinds: &[String],
     scenarios: &[&str],
 ) -> Result<AnyPlanner, Refused> {
+    let system = tested.system;
     if let Some(other) = scenarios.iter().find(|name| **name != system.swarm()) {
         return Err(Refused(format!("`--focus` chooses among random plans; leave out the scenario `{other}`")));
     }
     let kinds: Vec<String> = kinds.iter().map(|kind| system.typed.current_step_name(kind).to_owned()).collect();
     let kinds = input::validate_names("kind of step", &kinds, system.steps.iter().map(|kind| kind.name))?;
 
-    if find_plan_with_steps(system, &kinds, 0, &GenerateOptions::default(), VALIDATION_PLANS).is_none() {
+    if find_plan_with_steps(&tested, &kinds, 0, &GenerateOptions::default(), VALIDATION_PLANS).is_none() {
         let listed = kinds.join("` and `");
         let problem = format!("--focus: hardly any random plan has `{listed}`; write a plan, and use `fuzz --plan`");
         return Err(Refused(problem));
     }
     Ok(Arc::new(move |_, seed, options| {
-        Ok(find_plan_with_steps(system, &kinds, seed, options, usize::MAX).expect("some plans suit the focus"))
+        find_plan_with_steps(&tested, &kinds, seed, options, usize::MAX).expect("some plans suit the focus")
     }))
 }
 
 /// Generates up to `tries` random plans from `seed`, and returns the first that contains a step of each of `kinds`. The
 /// returned plan has `seed` as its seed.
 fn find_plan_with_steps(
-    system: &'static AnySystem,
+    tested: &TestedSystem,
     kinds: &[String],
     seed: u64,
     options: &GenerateOptions,
     tries: usize,
-) -> Option<AnyPlan> {
+) -> Option<PlanningResult> {
     let mut seeds = Seed::new(seed).split("focus").stream();
     for _ in 0..tries {
-        let plan = system.typed.generate(system, (system.swarm(), None, seeds.next_u64()), options);
-        if kinds.iter().all(|kind| plan.body.steps.contains(&kind.as_str())) {
-            return Some(AnyPlan { seed, ..plan });
+        match tested.try_plan(tested.system.swarm(), seeds.next_u64(), options) {
+            Ok(plan) if kinds.iter().any(|kind| !plan.body.steps.contains(&kind.as_str())) => {}
+            planned => return Some(planned.map(|plan| AnyPlan { seed, ..plan })),
         }
     }
     None

@@ -13,7 +13,7 @@ use crate::{
     evidence::{Row, Term},
     plan::{Needs, RecordedFailure},
     result::RunResult,
-    run::IdleStep,
+    run::{FAULTS_TOOK_EFFECT, IdleStep},
     verdict::{Class, Verdict},
 };
 
@@ -24,6 +24,9 @@ pub const NEEDS_MET: &str = "needs-met";
 /// The maximum number of other seeds to try when a saved plan's run proves nothing, because a step that the recorded
 /// failure needed had no effect. That is common after a fix, which changes all timing.
 pub const RETRY_SEEDS: usize = 5;
+
+/// Replaces [`RETRY_SEEDS`] in `replay` for a system without a system file, whose runs are cheap.
+const CHEAP_RETRY_SEEDS: usize = 9;
 
 /// The advice that ends the verdict's message if a run passed without meeting the conditions of its plan's recorded
 /// failure.
@@ -164,10 +167,21 @@ impl RegressionPlan {
         self.failure.as_ref().is_some_and(|(failure, _)| failure.verdict.matches_fingerprint(verdict))
     }
 
-    /// Whether a run is unarmed (proves nothing), and a step that the recorded failure needed had no effect in it.
-    /// Another seed may then do better. Call `validate_pass` on the result first.
+    /// Whether a run is unarmed because it missed a needed step or a trigger, so that another seed may do better. Call
+    /// `validate_pass` on the result first.
     pub fn missed_needed_step(&self, result: &RunResult) -> bool {
-        result.verdict.class == Class::Unarmed && !self.missed_steps(result).is_empty()
+        result.verdict.class == Class::Unarmed && (self.missed_trigger(result) || !self.missed_steps(result).is_empty())
+    }
+
+    /// Whether the run of a regression test with triggers missed one of them, or all of its faults.
+    fn missed_trigger(&self, result: &RunResult) -> bool {
+        let missed_faults = result.verdict.check == FAULTS_TOOK_EFFECT;
+        self.failure.is_some() && result.triggers.iter().any(|trigger| trigger.count == 0 || missed_faults)
+    }
+
+    /// Returns how many other seeds `replay` tries after such a run.
+    pub fn retry_seeds(&self) -> usize {
+        if self.plan.system.needs_system_file { RETRY_SEEDS } else { CHEAP_RETRY_SEEDS }
     }
 
     /// Returns the steps that the recorded failure needed, and that had no effect in a run.
@@ -176,9 +190,11 @@ impl RegressionPlan {
         needs.missed(&result.stats.idle_steps, self.plan.body.steps.len())
     }
 
-    /// Keeps a sampled run whose faults all missed from voiding the passes of other seeds. It still is no pass.
+    /// Keeps a run that missed its trigger, or a sampled run whose faults all missed, from voiding the passes of other
+    /// seeds. It still is no pass.
     pub fn tolerate_miss(&self, result: &mut RunResult) {
-        if self.is_sampled && result.verdict.class == Class::Unarmed && !result.stats.idle_steps.is_empty() {
+        let is_miss = self.missed_trigger(result) || (self.is_sampled && !result.stats.idle_steps.is_empty());
+        if is_miss && result.verdict.class == Class::Unarmed {
             let Verdict { step, time_ns, trace, detail, .. } = result.verdict.clone();
             result.set_verdict(Verdict::new(Class::Unarmed, NEEDS_MET, detail, step, time_ns, trace));
         }

@@ -127,6 +127,11 @@ pub struct PoolArgs {
 }
 
 impl PoolArgs {
+    /// Returns the arguments for a single worker, with the system's default timeout unless one is given.
+    pub(super) fn one_worker(run_timeout: Option<Nanos>) -> Self {
+        Self { jobs: Some(1), run_timeout }
+    }
+
     /// Returns the settings of a worker pool for `system`, with `--jobs` and `--run-timeout` applied. The pool runs
     /// each plan once, even if it fails.
     pub fn pool(&self, system: &'static AnySystem) -> Pool {
@@ -241,6 +246,7 @@ fn summarize(jobs: &Jobs<'_>, first: u64, results: Results) -> Summary {
     // The summary needs only the system file. Every plan contains it, including that of a failed recording run.
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
     let pool = jobs.args.pool.pool(setup.system);
+    let results = Results { has_disabled_checks: !jobs.args.without_check.is_empty(), ..results };
     Summary::new(&setup, results, jobs.kind, &pool, &jobs.args.out)
 }
 
@@ -480,8 +486,8 @@ fn choose_scenarios(
     if names.is_empty() && !tested.focus().is_empty() {
         return Ok(vec![system.swarm()]);
     }
-    // If the system's only scenario is its random plans, none is specific to a defect.
-    if names.is_empty() && (defects.is_empty() || system.scenarios.len() == 1) {
+    // If random plans run by default, no scenario is specific to a defect.
+    if names.is_empty() && (defects.is_empty() || system.scenarios.len() == 1 || system.is_declared) {
         return Ok(tested.catalog());
     }
     if names.is_empty() {

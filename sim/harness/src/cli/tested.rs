@@ -90,7 +90,8 @@ pub struct TestedSystem {
 impl TestedSystem {
     /// Selects a system that has no system file, such as the built-in store.
     pub fn without_file(system: &'static AnySystem) -> Self {
-        Self { system, setup: None, file_scenarios: Vec::new(), planner: None, focus: Vec::new(), known: Vec::new() }
+        let planner = super::aimed_plans::planner(system);
+        Self { system, setup: None, file_scenarios: Vec::new(), planner, focus: Vec::new(), known: Vec::new() }
     }
 
     /// Selects the system of `setup`, a plan without steps that represents a parsed system file.
@@ -120,7 +121,7 @@ impl TestedSystem {
             return Ok(self);
         }
         if !self.system.needs_system_file && self.setup.is_none() {
-            let planner = focus::step_filtering_planner(self.system, &focus, scenarios)?;
+            let planner = focus::step_filtering_planner(self.clone(), &focus, scenarios)?;
             return Ok(Self { planner: Some(planner), focus, ..self });
         }
         let planner = self.setup().and_then(|setup| self.system.backend.focused_planner(setup, &focus));

@@ -20,11 +20,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     any::{AnyPlan, Systems},
-    cli::exit,
+    cli::{exit, invocation},
     isolated::large_value_to_json,
     result::RunResult,
     run::RunOptions,
 };
+
+/// The line after which the output of a worker in a test binary begins.
+pub const STARTED: &str = "reenact: worker started";
 
 /// How often a worker checks that its parent process is still alive.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -109,6 +112,10 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
     // Disable core dumps. A night of aborts would fill the disk, and the plan reproduces the failure anyway.
     set_soft_limit(Resource::Core, 0);
 
+    if invocation::SelectedTest::current().is_some() {
+        // The test runner has printed a heading, which belongs to no run.
+        writeln!(std::io::stdout(), "\n{STARTED}")?;
+    }
     for line in std::io::stdin().lock().lines() {
         let job: Job = serde_json::from_str(&line?)?;
         let caught = catch_unwind(AssertUnwindSafe(|| run_job(systems, &job)));
@@ -146,7 +153,7 @@ fn run_job(systems: Systems, job: &Job) -> RunResult {
 
 /// Whether this process was started with the `worker` command.
 pub fn is_worker() -> bool {
-    std::env::args_os().nth(1).is_some_and(|command| command == "worker")
+    invocation::arguments().nth(1).is_some_and(|command| command == "worker")
 }
 
 /// Starts a thread that exits this process when its parent exits, even in the middle of an endless run.
@@ -174,7 +181,7 @@ pub fn exit_with_parent_option() -> String {
 /// and `exec` would need `unsafe` code, so the command starts a worker that requests it and then executes the program.
 #[doc(hidden)]
 pub fn dependent_command(program: &OsStr) -> Command {
-    let mut command = Command::new("/proc/self/exe");
+    let mut command = invocation::own_command();
     command.args(["worker", &exit_with_parent_option(), "--"]).arg(program);
     command
 }

@@ -25,57 +25,9 @@
 /// ```
 #[macro_export]
 macro_rules! facts {
-    ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident),* },)*) => {
-        $crate::facts! { $(#[doc = $doc] $variant $name { $($field: Number),* } {})* }
-
-        impl Copy for Fact {}
+    ($($rows:tt)*) => {
+        $crate::fact_table! { ["harness::serde", $crate::event::Text] $($rows)* }
     };
-    ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident: $kind:ident),* } { $($checker_field:ident: $type:ty),* })*) => {
-        /// An event that a process reports about itself.
-        #[derive(Clone, Debug, PartialEq, Eq, $crate::serde::Serialize, $crate::serde::Deserialize)]
-        #[serde(crate = "harness::serde", tag = "fact", rename_all = "kebab-case")]
-        pub enum Fact {
-            $(#[doc = $doc] $variant {
-                $(#[doc = "A field for which steps can wait."] $field: $crate::facts!(@$kind),)*
-                $(#[doc = "A field for checkers."] #[serde(default)] $checker_field: $type,)*
-            },)*
-        }
-
-        impl Fact {
-            /// Describes all kinds of facts, in table order.
-            pub fn specs() -> Vec<$crate::plan::FactSpec> {
-                vec![$($crate::plan::FactSpec {
-                    name: $name,
-                    component: "",
-                    doc: $doc.trim_ascii_start(),
-                    fields: vec![$((stringify!($field), $crate::plan::FieldKind::$kind)),*],
-                }),*]
-            }
-
-            /// Returns the index of this fact's kind in `specs`.
-            pub fn index(&self) -> usize {
-                enum Row { $($variant),* }
-                match self { $(Self::$variant { .. } => Row::$variant as usize),* }
-            }
-
-            /// Returns the name of this fact's kind, as plans write it.
-            pub fn name(&self) -> &'static str {
-                match self { $(Self::$variant { .. } => $name),* }
-            }
-
-            /// Returns the value of a field that steps can wait for, or `None` if this fact has no such field.
-            pub fn field(&self, name: &str) -> Option<$crate::event::Value<'static>> {
-                match self { $(Self::$variant { $($field,)* .. } => {
-                    $(if name == stringify!($field) { return Some($crate::facts!(@$kind $field)); })*
-                    None
-                })* }
-            }
-        }
-    };
-    (@Number) => { u64 };
-    (@Text) => { $crate::event::Text };
-    (@Number $field:ident) => { $crate::event::Value::Number(*$field) };
-    (@Text $field:ident) => { $crate::event::Value::Text($field.as_str().to_owned().into()) };
 }
 
 /// Expands to the routine items of `impl System` for a small system.
@@ -112,6 +64,10 @@ macro_rules! small_system {
 
         fn swarm() -> &'static $crate::Scenario<Self> {
             const { &$crate::Scenario::RANDOM }
+        }
+
+        fn aiming() -> Option<$crate::aiming::Aiming<Self>> {
+            <Action as $crate::plan::Action>::aiming::<Self>()
         }
 
         $crate::small_system!(@shared);

@@ -8,14 +8,37 @@ use std::fmt;
 use super::{
     error::PlanError,
     field::{Field, Fields},
+    knobs::KnobSpec,
     quantity::Nanos,
     vocabulary::Draw,
+};
+use crate::{
+    aiming::Aiming,
+    system::{Named, System},
 };
 
 /// The thing that a step does, such as crashing a node. [`actions!`](crate::actions) implements this trait.
 pub trait Action: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     /// All kinds of steps that the system supports.
     const KINDS: &'static [Kind];
+
+    /// The knobs that the runner of these steps reads. Plans may set them in addition to the system's own.
+    #[doc(hidden)]
+    const KNOBS: &'static [KnobSpec] = &[];
+
+    /// The roles that the runner of these steps resolves for every system.
+    #[doc(hidden)]
+    const ROLES: &'static [&'static str] = &[];
+
+    /// Returns the generator that the runner of these steps provides for `small_system!`.
+    #[doc(hidden)]
+    fn aiming<S: System<Action = Self, Setup = Named<S>>>() -> Option<Aiming<S>> {
+        None
+    }
+
+    /// Calls `change` on every name of a process or a role in the fields, always in the same order.
+    #[doc(hidden)]
+    fn each_process(&mut self, _change: &mut dyn FnMut(&mut String)) {}
 
     /// Returns the name of this action's kind, which is the value of `do` in a plan.
     fn kind(&self) -> &'static str;
@@ -141,13 +164,14 @@ macro_rules! write_action_field {
 /// ```
 #[macro_export]
 macro_rules! actions {
-    ($(
+    ($(#![$attribute:meta])* $(
         #[doc = $doc:literal]
         $variant:ident $name:literal, $example:literal {
             $(#[doc = $field_doc:literal] $field:ident $key:literal: $type:ty $(= $default:expr)?,)*
         }
-    )*) => {
+    )* $(impl { $($member:item)* })?) => {
         /// The action of a step, with its fields.
+        $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Action {
             $(#[doc = $doc] $variant { $(#[doc = $field_doc] $field: $type,)* },)*
@@ -225,6 +249,14 @@ macro_rules! actions {
                     $($crate::plan::Field::each_time($field, change);)*
                 })* }
             }
+
+            fn each_process(&mut self, change: &mut dyn FnMut(&mut String)) {
+                match self { $(Self::$variant { $($field,)* } => {
+                    $($crate::plan::Field::each_process($field, change);)*
+                })* }
+            }
+
+            $($($member)*)?
 
             fn draw(kind: &$crate::plan::Kind, draw: &mut $crate::plan::vocabulary::Draw<'_>) -> Self {
                 match kind.name {

@@ -211,6 +211,10 @@ pub trait Field: Sized {
     /// Calls `change` on the value if it is a duration.
     fn each_time(&mut self, _change: &mut dyn FnMut(&mut Nanos)) {}
 
+    /// Calls `change` on each name of a process or a role in the value.
+    #[doc(hidden)]
+    fn each_process(&mut self, _change: &mut dyn FnMut(&mut String)) {}
+
     /// Returns simpler values for shrinking to try, each with a description of the change.
     fn simpler(&self) -> Vec<(String, Self)> {
         Vec::new()
@@ -386,6 +390,12 @@ impl<T: Field + std::fmt::Debug + 'static> Field for Option<T> {
     fn each_time(&mut self, change: &mut dyn FnMut(&mut Nanos)) {
         if let Some(value) = self {
             value.each_time(change);
+        }
+    }
+
+    fn each_process(&mut self, change: &mut dyn FnMut(&mut String)) {
+        if let Some(value) = self {
+            value.each_process(change);
         }
     }
 

@@ -15,6 +15,9 @@ use super::{
 /// The maximum number of knobs (settings) that [`Knobs::draw`] sets in one random plan.
 const RANDOM_KNOBS_MAX: u64 = 5;
 
+/// The row of the first knob that belongs to the runner of a system's steps. The system's own knobs come before.
+const FIRST_RUNNER_ROW: usize = usize::MAX / 2;
+
 /// A typed handle to one knob (a setting in a plan), for [`Knobs::get`] and [`Knobs::set`]. `T` is the type of its
 /// value.
 #[derive(Clone, Copy, Debug)]
@@ -243,8 +246,29 @@ impl Knobs {
         T::from_value(value).expect("the constant of a knob has the type of its row")
     }
 
+    /// Returns the value of a runner's knob. If the system's `table` has a knob of the same name and type, that knob's
+    /// default applies.
+    #[doc(hidden)]
+    pub fn get_for_runner<T: KnobType>(&self, knob: Knob<T>, table: &[KnobSpec]) -> T {
+        let set = self.iter().find(|(name, _)| *name == knob.name()).map(|(_, value)| value);
+        let value = set.or_else(|| Some(table.iter().find(|spec| spec.name == knob.name())?.default));
+        value.and_then(T::from_value).unwrap_or_else(|| Self::default().get(knob))
+    }
+
+    /// Sets a runner's knob, unless the system's `table` has its own knob of that name.
+    #[doc(hidden)]
+    pub fn set_for_runner<T: KnobType>(&mut self, knob: Knob<T>, value: T, table: &[KnobSpec]) {
+        if table.iter().all(|spec| spec.name != knob.name()) {
+            self.set_row(FIRST_RUNNER_ROW + knob.row, knob, value);
+        }
+    }
+
     /// Sets a knob. The value is clamped to the knob's range.
     pub fn set<T: KnobType>(&mut self, knob: Knob<T>, value: T) {
+        self.set_row(knob.row, knob, value);
+    }
+
+    fn set_row<T: KnobType>(&mut self, row: usize, knob: Knob<T>, value: T) {
         let KnobSpec { least, most, .. } = *knob.spec();
         let value = match (value.into_value(), least, most) {
             (KnobValue::Between(value), KnobValue::Between(least), KnobValue::Between(most)) => {
@@ -253,7 +277,7 @@ impl Knobs {
             }
             (value, least, most) => value.clamp(least, most),
         };
-        self.set.insert(knob.row, (knob.spec(), value));
+        self.set.insert(row, (knob.spec(), value));
     }
 
     /// Returns the name and value of each knob that the plan sets, in table order.
@@ -268,13 +292,17 @@ impl Knobs {
 
     /// Parses a plan's `knobs` table, and rejects unknown names and out-of-range values. The caller sets the kernel
     /// version.
-    pub(super) fn read(fields: &Fields<'_, '_>, table: &'static [KnobSpec]) -> Result<Self, PlanError> {
+    pub(super) fn read(
+        fields: &Fields<'_, '_>,
+        table: &'static [KnobSpec],
+        runner_table: &'static [KnobSpec],
+    ) -> Result<Self, PlanError> {
+        let rows = || table.iter().enumerate().chain((FIRST_RUNNER_ROW..).zip(runner_table));
         let mut set = BTreeMap::new();
         for (key, spot) in fields.spots() {
-            let Some(row) = table.iter().position(|spec| spec.name == spot.key) else {
-                return Err(fields.key_error(key, "knob", table.iter().map(|spec| spec.name.to_owned()).collect()));
+            let Some((row, spec)) = rows().find(|(_, spec)| spec.name == spot.key) else {
+                return Err(fields.key_error(key, "knob", rows().map(|(_, spec)| spec.name.to_owned()).collect()));
             };
-            let spec = &table[row];
             let value = spec.default.read_same_type(&spot)?;
             if !value.is_within(&spec.least, &spec.most) {
                 return Err(spot.wrong_value(format!("it should be in the range {}", spec.range())));

@@ -20,7 +20,7 @@ use crate::event::is_client;
 #[macro_export]
 macro_rules! checked_names {
     ($($(#[$doc:meta])* $name:ident, $unit:literal, |$spot:ident| $read:expr, |$draw:ident| $random:expr
-        $(, |$text:ident| $simpler:expr)?;)*) => {$(
+        $(, |$text:ident| $simpler:expr)? $(, impl { $($member:item)* })?;)*) => {$(
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub struct $name(String);
@@ -63,18 +63,30 @@ macro_rules! checked_names {
             fn draw($draw: &mut $crate::plan::vocabulary::Draw<'_>) -> Self {
                 Self::new($random)
             }
+
+            $($($member)*)?
         }
     )*};
 }
 
 checked_names! {
-    /// The name of a process in the system under test, such as `store-1`.
-    Node, "node", |spot| spot.word("node", &spot.context.nodes)?,
-        |draw| draw.stream.pick(draw.nodes).cloned().unwrap_or_default();
+    /// The name of a process in the system under test, such as `store-1`, or a role that stands for one.
+    Node, "node", |spot| process_or_role(spot, "node", &spot.context.nodes)?,
+        |draw| draw.stream.pick(draw.nodes).cloned().unwrap_or_default(),
+        impl {
+            fn each_process(&mut self, change: &mut dyn FnMut(&mut String)) {
+                change(&mut self.0);
+            }
+        };
 
-    /// One end of a network link: a process or a client.
-    Endpoint, "node or client", |spot| spot.word("node or client", &spot.context.endpoints)?,
-        |draw| draw.stream.pick(draw.endpoints).cloned().unwrap_or_default();
+    /// One end of a network link: a process, a client or a role.
+    Endpoint, "node or client", |spot| process_or_role(spot, "node or client", &spot.context.endpoints)?,
+        |draw| draw.stream.pick(draw.endpoints).cloned().unwrap_or_default(),
+        impl {
+            fn each_process(&mut self, change: &mut dyn FnMut(&mut String)) {
+                change(&mut self.0);
+            }
+        };
 
     /// The name of a failpoint: a place in the code where a step can inject a delay or an error.
     Site, "failpoint site", |spot| spot.listed("failpoint site")?, |draw| draw.word("failpoint site");
@@ -86,6 +98,28 @@ checked_names! {
         text
     }, |draw| *draw.stream.pick(&["off", "return", "50%yield", "1*sleep(20ms)"]).expect("the list is not empty"),
         |text| crate::shrink::times::rounder(text);
+}
+
+/// The key in [`System::words`](crate::System::words) of the roles that a step may name instead of a process.
+///
+/// A role that ends in ` of ` and a placeholder, such as `leader of KEY`, takes any text in the placeholder's position.
+/// Plans may put `not ` before any role, which then stands for another process.
+pub const ROLES: &str = "role";
+
+/// Parses one of `processes`, or one of the system's roles.
+fn process_or_role<'a>(spot: &Spot<'a, '_>, what: &'static str, processes: &[String]) -> Result<&'a str, PlanError> {
+    let name = spot.text(&format!("the name of a {what}"))?;
+    let roles = spot.context.vocabulary.words(ROLES);
+    let named = name.strip_prefix("not ").unwrap_or(name);
+    let is_role = |role: &&str| match (role.split_once(" of "), named.split_once(" of ")) {
+        (Some((role, _)), Some((named, argument))) => role == named && !argument.is_empty(),
+        _ => *role == named,
+    };
+    if processes.iter().any(|process| process == name) || roles.iter().any(is_role) {
+        return Ok(name);
+    }
+    let roles = roles.iter().map(|role| (*role).to_owned());
+    Err(spot.unknown(what, name, processes.iter().cloned().chain(roles).collect()))
 }
 
 impl From<&Node> for Endpoint {
@@ -178,6 +212,10 @@ impl Field for Sides {
         write_list(&self.0, out, |side, out| write_list(side, out, |endpoint, out| endpoint.write(out)));
     }
 
+    fn each_process(&mut self, change: &mut dyn FnMut(&mut String)) {
+        self.0.iter_mut().flatten().for_each(|endpoint| endpoint.each_process(change));
+    }
+
     /// Returns smaller partitions for shrinking to try: first without any clients, and then without each single
     /// endpoint in turn.
     fn simpler(&self) -> Vec<(String, Self)> {
@@ -231,6 +269,10 @@ macro_rules! name_lists {
 
             fn write(&self, out: &mut String) {
                 $crate::plan::field::write_list(&self.0, out, |name, out| name.write(out));
+            }
+
+            fn each_process(&mut self, change: &mut dyn FnMut(&mut String)) {
+                self.0.iter_mut().for_each(|name| $crate::plan::Field::each_process(name, change));
             }
 
             fn draw(draw: &mut $crate::plan::vocabulary::Draw<'_>) -> Self {

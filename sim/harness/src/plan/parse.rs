@@ -8,11 +8,11 @@ use toml::{Spanned, de::DeTable};
 
 use super::{
     FORMAT, Plan, SYSTEM_NAME_KEY,
+    action::Action as _,
     error::{PlanError, Problem},
     field::{Context, Fields, Spot},
     kernel,
     knobs::Knobs,
-    name::Node,
     old_names,
     recorded::Recorded,
     spaces,
@@ -67,7 +67,7 @@ impl<S: System> Plan<S> {
 
         let scenario = required_value(fields, "scenario")?.word("scenario", &scenarios)?.to_owned();
         let knobs = match fields.spot("knobs") {
-            Some(spot) => Knobs::read(&spot.fields("the knobs")?, S::knobs())?,
+            Some(spot) => Knobs::read(&spot.fields("the knobs")?, S::knobs(), S::Action::KNOBS)?,
             None => Knobs::default(),
         };
         let kernel = S::Setup::KERNELS.map(|kernels| kernels.read(fields, &scenario, &knobs)).transpose()?;
@@ -257,8 +257,8 @@ fn read_trigger_table(table: &Fields<'_, '_>, facts: &[&str]) -> Result<String, 
     };
 
     let fact = fact.word("fact", facts)?;
-    Ok(match table.optional::<Node>("node")? {
-        Some(node) => [fact, trigger::ON, node.as_str()].concat(),
+    Ok(match table.spot("node") {
+        Some(node) => [fact, trigger::ON, node.word("node", &table.context.nodes)?].concat(),
         None => fact.to_owned(),
     })
 }

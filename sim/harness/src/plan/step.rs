@@ -321,7 +321,7 @@ impl FactValue {
             FieldKind::Number | FieldKind::ProcessId => Self::Number(u64::read(spot)?),
             FieldKind::Text => Self::Text(String::read(spot)?),
             FieldKind::Flag => Self::Flag(bool::read(spot)?),
-            FieldKind::Node => Self::Text(Node::read(spot)?.as_str().to_owned()),
+            FieldKind::Node => Self::Text(spot.word("node", &spot.context.nodes)?.to_owned()),
         })
     }
 }

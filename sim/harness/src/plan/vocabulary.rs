@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 pub use events::{FactSpec, FieldKind};
 
+use super::{Action as _, name::ROLES};
 use crate::{event, run::WORKER_DEFECTS, scenario, seed::Stream, system::System};
 
 /// System-specific lists of valid names. Each key says what its list contains, such as `"release"`.
@@ -43,6 +44,9 @@ impl Vocabulary {
     pub fn of<S: System>() -> Self {
         let mut words = S::words();
         words.insert("failpoint site", sites::<S>().map(|site| site.name()).collect());
+        if !S::Action::ROLES.is_empty() {
+            words.entry(ROLES).or_default().extend(S::Action::ROLES);
+        }
         Self {
             facts: S::facts(),
             file_events: event::file_events(),

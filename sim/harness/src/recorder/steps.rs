@@ -9,7 +9,7 @@
 use std::sync::Weak;
 
 use super::{EventRecorder, IdleStep, StepRunner, waiting::WaitingStep};
-use crate::{plan::Action as _, system::System};
+use crate::{event::NodeId, plan::Action as _, system::System};
 
 impl<S: System> EventRecorder<S> {
     /// Sets the runner that executes waiting steps when their events occur. Panics if one is already set.
@@ -187,9 +187,21 @@ impl<S: System> EventRecorder<S> {
         }
     }
 
+    /// Sets the process for whose event the step at index `position` waits, if its `on` names a role.
+    #[doc(hidden)]
+    pub fn set_awaited_process(&self, position: usize, node: NodeId) {
+        self.with_waiting_step(position, |step| step.set_node(node));
+    }
+
+    /// Returns the process whose event set off the step at index `position`.
+    #[doc(hidden)]
+    pub fn reporter(&self, position: usize) -> Option<NodeId> {
+        self.with_waiting_step(position, |step| step.reporter()).flatten()
+    }
+
     /// Calls `access` with the wait state of the step at index `position`. Returns `None` if that step does not wait
     /// for an event.
-    fn with_waiting_step<T>(&self, position: usize, access: fn(&mut WaitingStep) -> T) -> Option<T> {
+    fn with_waiting_step<T>(&self, position: usize, access: impl FnOnce(&mut WaitingStep) -> T) -> Option<T> {
         self.inner.lock().waiting.iter_mut().find(|step| step.position() == position).map(access)
     }
 }

@@ -9,6 +9,9 @@ use crate::{
     system::System,
 };
 
+/// Stands for a role that is not resolved, and matches no event.
+const NO_PROCESS: NodeId = NodeId::MAX;
+
 /// The state of a plan step that waits for an event: its deadline, and how many matching events occurred so far.
 #[derive(Clone, Debug)]
 pub struct WaitingStep {
@@ -20,6 +23,8 @@ pub struct WaitingStep {
     fact_index: Option<usize>,
     /// The process that the event must come from, or `None` for any process.
     node: Option<NodeId>,
+    /// The process whose event made the step due.
+    reporter: Option<NodeId>,
     /// The simulated time at which the step gives up, or `None` before its wait starts.
     deadline_ns: Option<u64>,
     /// The number of matching events since the wait started.
@@ -41,7 +46,8 @@ pub fn waiting_steps<S: System>(plan: &Plan<S>, header: &Header, facts: &[FactSp
             position,
             condition: on.clone(),
             fact_index: facts.iter().position(|fact| fact.name == on.fact),
-            node: on.node.as_ref().and_then(|node| node_id(node.as_str())),
+            node: on.node.as_ref().map(|node| node_id(node.as_str()).unwrap_or(NO_PROCESS)),
+            reporter: None,
             deadline_ns: None,
             match_count: 0,
             is_due: false,
@@ -70,6 +76,14 @@ impl WaitingStep {
     /// Returns the step's index in the plan.
     pub fn position(&self) -> usize {
         self.position
+    }
+
+    pub fn set_node(&mut self, node: NodeId) {
+        self.node = Some(node);
+    }
+
+    pub fn reporter(&self) -> Option<NodeId> {
+        self.reporter
     }
 
     /// Stops matching events against this step, because the system does that itself. From then on, only
@@ -119,6 +133,7 @@ impl WaitingStep {
         }
 
         self.is_due = self.match_count == self.condition.nth;
+        self.reporter = self.is_due.then_some(node);
         self.is_due.then_some(self.position)
     }
 

@@ -43,14 +43,16 @@ impl<S: System> Setup for Named<S> {
 }
 
 impl<S: System<Setup = Named<S>>> Scenario<S> {
-    /// A scenario that generates random plans whose steps take effect within a second. Each fault lasts at most 512 ms.
+    /// A scenario that generates random plans. With the steps of `sim`, they span up to tens of seconds. Other steps
+    /// take effect within a second, and last at most 512 ms.
     pub const RANDOM: Self =
         Self { name: "random", doc: "Random steps at random times.", histories: &[], generate: generate_random };
 }
 
-/// Generates the plan for [`Scenario::RANDOM`]: random steps within one second, in which every duration is a power of
-/// two from 1 to 512 ms.
 fn generate_random<S: System<Setup = Named<S>>>(seed: u64, options: &GenerateOptions) -> Plan<S> {
+    if let Some(aiming) = S::Action::aiming::<S>() {
+        return (aiming.generate)(seed, options, None);
+    }
     let mut plan: Plan<S> = generate::random("random", seed, Named::default(), Nanos::secs(1));
     plan.defects.clone_from(&options.defects);
 

@@ -56,7 +56,7 @@ pub enum InconclusiveReason {
     /// In this many runs of a saved plan, the recorded failure may have occurred unnoticed. For example, an event such
     /// as a full disk relaxed the checker, or the user's `known` list accepted the failure.
     FailureMayBeHidden(u64),
-    /// No process reported an event about itself, and no checker had anything to check.
+    /// No checker had anything to check.
     NothingChecked,
     /// The system file declares something that no run can exercise.
     ImpossibleObligation(Obligation),
@@ -143,8 +143,10 @@ impl<'a> Assessor<'a> {
         if hidden > 0 {
             reasons.push(InconclusiveReason::FailureMayBeHidden(hidden));
         }
-        // A system without checkers tests only that no process fails.
-        let nothing_checked = totals.checks.is_empty() && totals.facts.is_empty() && !self.system.checkers.is_empty();
+        // A system without checkers tests only that no process fails. On the cluster runner, a server that never
+        // replies still reports facts, so they prove nothing.
+        let has_evidence = !totals.checks.is_empty() || (!totals.facts.is_empty() && !self.system.aims_faults);
+        let nothing_checked = !has_evidence && !self.system.checkers.is_empty();
         if nothing_checked && passed > 0 {
             reasons.push(InconclusiveReason::NothingChecked);
         }
@@ -156,6 +158,8 @@ impl<'a> Assessor<'a> {
         {
             reasons
                 .extend(gaps.iter().filter(|gap| gap.is_unexpected()).cloned().map(InconclusiveReason::NeverReached));
+            let idle_checkers = gaps::idle_checkers(self.system, self.campaign_totals);
+            reasons.extend(idle_checkers.into_iter().map(InconclusiveReason::NeverReached));
             reasons.extend(self.campaign_totals.missed_properties().into_iter().map(InconclusiveReason::NeverHeld));
         }
         reasons.extend(self.changed_files.iter().cloned().map(InconclusiveReason::FileChanged));
@@ -279,7 +283,7 @@ impl InconclusiveReason {
             Self::FailureMayBeHidden(_) => {
                 "the failure of the plan may be behind it, so the other passes prove nothing"
             }
-            Self::NothingChecked => "no process reported a fact, and no checker had anything to check",
+            Self::NothingChecked => "no checker had anything to check",
             Self::ImpossibleObligation(_) => "correct the system file",
             Self::NeverReached(_) => "no run of this campaign reached it, and no reason is known",
             Self::NeverHeld(_) => "no run of this campaign reached it, so the workload or the assertion is wrong",

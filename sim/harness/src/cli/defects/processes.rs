@@ -4,7 +4,7 @@
 
 use std::{
     path::PathBuf,
-    process::{Command, Stdio},
+    process::Stdio,
     sync::{Mutex, PoisonError},
 };
 
@@ -82,7 +82,7 @@ fn run_batch(tasks: &[SearchTask]) -> Vec<anyhow::Result<Search>> {
 /// results. Fails if it does not print one result per task.
 fn run_child(tasks: &[SearchTask]) -> anyhow::Result<Vec<Search>> {
     let SearchTask { system_file, limits, .. } = &tasks[0];
-    let mut command = Command::new("/proc/self/exe");
+    let mut command = crate::cli::invocation::own_command();
     command.arg("defects").arg(crate::cli::worker::exit_with_parent_option());
     command.arg(format!("--from={}", limits.first_seed)).arg(format!("--seconds={}", limits.cpu_seconds_max));
     if let Some(runs) = limits.runs_max {
@@ -97,8 +97,9 @@ fn run_child(tasks: &[SearchTask]) -> anyhow::Result<Vec<Search>> {
     command.arg("--").args(system_file);
 
     let output = command.stdin(Stdio::null()).output()?;
-    let searches: Vec<Search> =
-        serde_json::Deserializer::from_slice(&output.stdout).into_iter().map_while(Result::ok).collect();
+    // A test binary prints lines of its own first.
+    let json = &output.stdout[output.stdout.iter().position(|byte| *byte == b'{').unwrap_or(0)..];
+    let searches: Vec<Search> = serde_json::Deserializer::from_slice(json).into_iter().map_while(Result::ok).collect();
     let stderr = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(searches.len() == tasks.len(), "{}: {}", output.status, stderr.lines().last().unwrap_or_default());
     Ok(searches)

@@ -338,7 +338,8 @@ impl FinalReport<'_> {
             if matches!(
                 reason,
                 InconclusiveReason::NoPass | InconclusiveReason::NothingChecked | InconclusiveReason::FileChanged(_)
-            ) {
+            ) || matches!(reason, InconclusiveReason::NeverReached(gap) if !gap.is_unexpected())
+            {
                 text.push_str(&format!("{}\n", reason.line()));
             }
         }

@@ -19,7 +19,7 @@ use crate::{
             pool::{FinishedJob, Pool},
         },
         output::{self, any_failure, progress, text::inline},
-        regression_plan::{RETRY_SEEDS, RegressionPlan, may_hide_failure},
+        regression_plan::{RegressionPlan, may_hide_failure},
         seeds::Seeds,
         worker::Job,
     },
@@ -41,7 +41,7 @@ pub struct SeedRuns<'a> {
     inconclusive: RunGroup,
     /// The steps that had no effect, by step number: the number of such runs, and the reason from the first of them.
     idle_steps: BTreeMap<usize, (u64, IdleStep)>,
-    /// Whether a step that the recorded failure needed had no effect in some run.
+    /// Whether some run missed a needed step or a trigger.
     missed_needed_step: bool,
     /// The `--json` object of each run, by seed. `None` without `--json`.
     json: Option<BTreeMap<u64, serde_json::Value>>,
@@ -110,15 +110,14 @@ impl<'a> SeedRuns<'a> {
     }
 
     /// Tries a few more seeds, one at a time, until a run passes or fails. This happens only if every run so far proved
-    /// nothing, and in one of them a step that the recorded failure needed had no effect. Returns whether there were
-    /// any seeds to try.
+    /// nothing, and one of them missed a needed step or a trigger. Returns whether there were any seeds to try.
     pub fn retry_missed_steps(&mut self) -> std::io::Result<bool> {
         if self.has_conclusive_run() || !self.missed_needed_step {
             return Ok(false);
         }
 
         // Every seed after the first counts towards the limit, including those that the user asked for.
-        let retries_left = RETRY_SEEDS.saturating_sub(self.seeds.len() - 1);
+        let retries_left = self.regression.retry_seeds().saturating_sub(self.seeds.len() - 1);
         let unused = self.regression.other_seeds().filter(|seed| !self.seeds.contains(seed));
         let seeds: Vec<u64> = unused.take(retries_left).collect();
         for seed in &seeds {

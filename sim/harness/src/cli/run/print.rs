@@ -29,7 +29,7 @@ use crate::{
 /// The advice printed when no process reported any event and no checker had anything to check, so that the runs tested
 /// nothing.
 const NOTHING_CHECKED_ADVICE: &str = "\
-no process reported a fact, and no checker had anything to check, so the runs prove nothing
+no checker had anything to check, so the runs prove nothing
 remedy: report facts with `Env::emit`, and write a checker for them
 ";
 
@@ -128,12 +128,12 @@ fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
         let unmet = summary.obligations.iter().filter(|obligation| obligation.state != ObligationState::Met);
         text.extend(unmet.map(|obligation| obligation.line() + "\n"));
     }
-    let never_held = summary
+    let never_met = summary
         .assessment
         .inconclusive_reasons
         .iter()
-        .filter(|reason| matches!(reason, InconclusiveReason::NeverHeld(_)));
-    text.extend(never_held.map(|reason| format!("{}\n", reason.line())));
+        .filter(|reason| matches!(reason, InconclusiveReason::NeverHeld(_) | InconclusiveReason::NeverReached(_)));
+    text.extend(never_met.map(|reason| format!("{}\n", reason.line())));
     if summary.results.setup_failed && jobs.total() > 1 {
         text += &format!("{SETUP_FAILED}\n");
     }

@@ -65,6 +65,8 @@ pub(super) struct Results {
     pub system_calls: u64,
     /// Whether the setup failed in the first run, so that the other seeds were not tried.
     pub setup_failed: bool,
+    /// Whether the user has disabled a checker, which then tests nothing.
+    pub has_disabled_checks: bool,
 }
 
 /// A run that ended in a violation or without a verdict, with its plan and its saved files.
@@ -84,7 +86,8 @@ impl Summary {
     pub(super) fn new(setup: &AnyPlan, results: Results, kind: RunKind<'_>, pool: &Pool, out: &Path) -> Self {
         let system = setup.system;
         let totals = &results.tally.totals;
-        let assessment = exit_status::Assessor::new(system, totals).assess();
+        let gaps = (!(system.is_declared && results.has_disabled_checks)).then_some(&[][..]);
+        let assessment = exit_status::Assessor::new(system, totals).with_gaps(gaps).assess();
         let (test, failing_cases) = match kind {
             RunKind::StandaloneTest(experiments) => conclude_test(&results, experiments, pool, out),
             RunKind::System => (None, FailingCases::default()),

@@ -13,7 +13,7 @@ use std::{
 
 use super::Pool;
 use crate::cli::{
-    output,
+    invocation, output,
     worker::{self, Job},
 };
 
@@ -43,7 +43,11 @@ impl Worker {
 
         let (sender, stdout_lines) = mpsc::channel();
         std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
+            let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
+            if invocation::SelectedTest::current().is_some() {
+                lines.find(|line| line == worker::STARTED);
+            }
+            for line in lines {
                 if sender.send(line).is_err() {
                     break;
                 }
@@ -115,9 +119,11 @@ fn worker_command(pool: &Pool) -> std::io::Result<Command> {
         Some(program) => {
             // Without this check, a missing executable would look like a crashed worker.
             rustix::fs::access(program, rustix::fs::Access::EXEC_OK)?;
-            worker::dependent_command(program.as_os_str())
+            let mut command = worker::dependent_command(program.as_os_str());
+            command.args(invocation::selection());
+            command
         }
-        None => Command::new("/proc/self/exe"),
+        None => invocation::own_command(),
     };
     command.arg("worker");
     if pool.other_executable.is_some() {

@@ -1,0 +1,73 @@
+//! Generates the plans of a Rust system whose faults are [aimed](crate::aiming), after one recording run in a worker.
+
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, OnceLock},
+};
+
+use crate::{
+    RunOptions,
+    aiming::{self, Recording},
+    any::{AnyPlan, AnyPlanner, AnySystem, AnyUnplanned},
+    cli::{auxiliary_runs, output, run::PoolArgs, worker::Job},
+    verdict::Class,
+};
+
+/// If the recording run fails, one seed in this many gets its plan, so that the failure is reported like any other. The
+/// number is prime, so that each shard gets some.
+const FAULT_FREE_EVERY: u64 = 11;
+
+/// The result of a recording run that has a verdict.
+struct Recorded {
+    recording: Recording,
+    has_failed: bool,
+}
+
+/// Returns the planner for a system, if it aims its faults. The first random plan waits for the recording run.
+pub(super) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
+    if !system.aims_faults {
+        return None;
+    }
+    let fault_free = system.typed.recording_plan(system);
+    let recorded = OnceLock::new();
+    Some(Arc::new(move |scenario, seed, options| {
+        if scenario != system.swarm() {
+            return Ok(system.typed.generate(system, (scenario, None, seed), options));
+        }
+        match recorded.get_or_init(|| record(&fault_free)) {
+            Ok(Recorded { has_failed: true, .. }) if seed % FAULT_FREE_EVERY == fault_free.seed => {
+                Ok(AnyPlan { seed, ..fault_free.clone() })
+            }
+            Ok(Recorded { recording, .. }) => Ok(system.typed.aim(system, seed, options, recording)),
+            Err(why) => {
+                let recording = AnyPlan { is_recording: true, ..fault_free.clone() };
+                Err(Box::new(AnyUnplanned { recording, why: why.clone() }))
+            }
+        }
+    }))
+}
+
+/// Performs the recording run. The error says why it has no verdict.
+fn record(plan: &AnyPlan) -> Result<Recorded, String> {
+    let system = plan.system;
+    if !system.sites.is_empty() && system.steps.iter().all(|kind| kind.name != "failpoint") {
+        output::hint("no step of `sim::cluster` sets failpoints; use `sim::runner` to test yours");
+    }
+
+    let options = RunOptions { log: Some(aiming::LOG_FILTER.to_owned()), without_hash: true, ..RunOptions::default() };
+    let mut result = None;
+    PoolArgs::one_worker(auxiliary_runs::requested_limit())
+        .pool(system)
+        .run(std::iter::once(Job { options, ..Job::single(plan) }), |done| {
+            result = Some(done.result);
+            ControlFlow::Continue(())
+        })
+        .map_err(|error| format!("cannot start a worker: {error}"))?;
+    let result = result.ok_or("the run was interrupted")?;
+    let class = result.verdict.class;
+    if class == Class::Harness {
+        return Err(result.verdict.detail);
+    }
+    let recording = Recording::from_timeline(&result.timeline).ok_or("`System::run` did not pass on its options")?;
+    Ok(Recorded { recording, has_failed: class.is_violation() || class == Class::Inconclusive })
+}

@@ -1,0 +1,123 @@
+//! Finds mistakes in the definition of a cluster. Each message names the remedy.
+
+use env::event::Facts;
+use harness::{
+    GenerateOptions, Plan,
+    plan::{Action as _, Vocabulary, vocabulary::HAND_WRITTEN},
+};
+
+use super::{
+    Cluster, Tolerate,
+    plans::{self, ROLLBACK},
+    system::{Declared, TABLE_MAX, installed},
+};
+use crate::{
+    run::ROLES,
+    runner::{Action, OPERATOR, random},
+};
+
+/// The most processes in a group, and the most keys.
+const COUNT_MAX: u64 = 1_000;
+
+/// The longest time that the knob `run.recovers-within` takes.
+const RECOVERY_SECONDS_MAX: u64 = 600;
+
+/// Returns the first mistake that shows without running the cluster.
+pub(super) fn check<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
+    check_sizes(cluster)?;
+    check_names(cluster)?;
+
+    let facts: Vec<&str> = F::kinds().iter().map(|fact| fact.name).collect();
+    if let Some((role, fact)) = cluster.roles.iter().find(|(_, fact)| !facts.contains(fact)) {
+        return Err(format!("the role `{role}` names the unknown fact `{fact}`; use one of: {}", facts.join(", ")));
+    }
+    let kinds: Vec<&str> = Action::KINDS.iter().map(|kind| kind.name).filter(|kind| *kind != "note").collect();
+    if let Some(kind) = cluster.without.iter().find(|kind| **kind != ROLLBACK && !kinds.contains(kind)) {
+        return Err(format!("`without` cannot leave out `{kind}`; use one of: {ROLLBACK}, {}", kinds.join(", ")));
+    }
+    Ok(())
+}
+
+fn check_sizes<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
+    let groups = cluster.groups.iter().chain(&cluster.clients).map(|group| (group.name, group.range()));
+    let clients = cluster.registers.iter().map(|(count, _)| ("linearizable", *count..=*count));
+    for (name, counts) in groups.chain(clients).chain([("keys", cluster.keys..=cluster.keys)]) {
+        if counts.is_empty() || *counts.start() == 0 || *counts.end() > COUNT_MAX {
+            return Err(format!(
+                "`{name}` has the count {counts:?}; use numbers from 1 to {COUNT_MAX}, the lower first"
+            ));
+        }
+    }
+
+    let has_minority = cluster.groups.iter().any(|group| *group.range().end() > 2);
+    let mistakes = [
+        (cluster.groups.is_empty(), "it has no node; call `nodes` or `node`"),
+        (
+            cluster.invariants.is_empty() && cluster.registers.is_none(),
+            "it has nothing to check; call `linearizable` or `invariant`",
+        ),
+        (
+            !failpoints::PRESENT && cluster.sites.len() + cluster.defects.len() > 0,
+            "its failpoints and defects are compiled out; enable the feature `points` of the crate `failpoints`",
+        ),
+        (cluster.releases.len() == 1, "one release allows no upgrade; name at least two, or remove `releases`"),
+        (
+            cluster.tolerated.contains(&Tolerate::LostMinority) && !has_minority,
+            "no group has a minority to lose; use at least three nodes, or remove `Tolerate::LostMinority`",
+        ),
+        (
+            cluster.recovers_within.is_some_and(|it| it.is_zero() || it.as_secs_f64() > RECOVERY_SECONDS_MAX as f64),
+            "`recovers_within` is out of range; use more than zero, and at most ten minutes",
+        ),
+    ];
+    if let Some((_, message)) = mistakes.iter().find(|(applies, _)| *applies) {
+        return Err((*message).to_owned());
+    }
+    if cluster.invariants.len().max(cluster.scenarios.len()) > TABLE_MAX {
+        return Err(format!("it has over {TABLE_MAX} invariants or scenarios; combine some, or use several tests"));
+    }
+    Ok(())
+}
+
+fn check_names<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
+    let processes = [cluster.node_names(), cluster.client_names()].concat();
+    let roles = cluster.roles.iter().map(|(name, _)| *name);
+    let properties = cluster.invariants.iter().chain(&cluster.goals).map(|property| property.name);
+    let lists: [(&str, Vec<&str>, &[&str]); 5] = [
+        (
+            "process or role",
+            processes.iter().map(String::as_str).chain(roles).collect(),
+            &[ROLES[0], ROLES[1], OPERATOR],
+        ),
+        ("group", cluster.groups.iter().map(|group| group.name).collect(), &[]),
+        ("property", properties.collect(), &["linearizable"]),
+        ("operation", cluster.operations.iter().map(|(name, _)| *name).collect(), &["read", "write"]),
+        ("scenario", cluster.scenarios.iter().map(|(name, _)| *name).collect(), &[random::SCENARIO, HAND_WRITTEN]),
+    ];
+    for (what, names, reserved) in lists {
+        for (position, name) in names.iter().enumerate() {
+            let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
+            if name.is_empty() || name.starts_with('-') || !name.chars().all(is_plain) {
+                return Err(format!("the {what} {name:?} has an invalid name; use letters, digits, `-` and `_`"));
+            }
+            if reserved.contains(name) || names[..position].contains(name) {
+                return Err(format!("the name of the {what} `{name}` is already taken; choose another"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Parses a plan of each scenario of the installed cluster, which checks the names in its steps.
+pub(super) fn check_scenarios<F: Facts>() -> Result<(), String> {
+    let vocabulary = Vocabulary::of::<Declared<F>>();
+    for (position, (name, _)) in installed::<F>().cluster.scenarios.iter().enumerate() {
+        let plan = plans::named::<F>(position, 1, &GenerateOptions::default());
+        if plan.steps.is_empty() {
+            return Err(format!("the scenario `{name}` has no step; add one, such as `plan.wait(…)`"));
+        }
+        let parsed = Plan::<Declared<F>>::parse(&plan.to_string(), &vocabulary);
+        parsed.map_err(|error| format!("the scenario `{name}` is invalid: {}", error.problem))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! Generates the plans of a declared cluster: random ones, named scenarios, and the recording run.
+
+use env::event::Facts;
+use harness::{
+    GenerateOptions, Plan, Seed, Stream,
+    aiming::Recording,
+    plan::{Nanos, Ratio},
+    run::LeftOut,
+};
+
+use super::{
+    Script, Tolerate, registers,
+    setup::Shape,
+    system::{Declared, installed},
+};
+use crate::runner::{
+    knobs,
+    random::{self, Menu, log_uniform, one_of},
+};
+
+/// The word of `Cluster::without` that is no kind of step.
+pub(super) const ROLLBACK: &str = "rollback";
+
+pub(super) fn recording<F: Facts>() -> Plan<Declared<F>> {
+    random::recording_plan(Shape::smallest())
+}
+
+pub(super) fn random<F: Facts>(
+    seed: u64,
+    options: &GenerateOptions,
+    recording: Option<&Recording>,
+) -> Plan<Declared<F>> {
+    let cluster = &installed::<F>().cluster;
+    let stream = &mut Seed::new(seed).split("cluster").stream();
+    let mut shape = Shape::smallest();
+    for (count, group) in shape.counts.iter_mut().zip(&cluster.groups) {
+        // A small cluster runs faster, and shows most bugs.
+        *count = if stream.ratio(1, 2) { *count } else { stream.range(group.range()) };
+    }
+    let releases = &cluster.releases;
+    let upgrade = (releases.len() > 1 && stream.ratio(1, 2)).then(|| {
+        let old = stream.below(releases.len() as u64 - 1) as usize;
+        (releases[old], releases[old + 1])
+    });
+    shape.release = upgrade.map(|(old, _)| old).or(stream.pick(releases).copied()).unwrap_or_default().to_owned();
+
+    let mut menu = menu(&shape, upgrade);
+    recording.inspect(|recording| menu.add_recording::<Declared<F>>(recording, &Shape::smallest()));
+    // These clients work until the end, although they report no facts.
+    menu.active_for.take_if(|_| cluster.registers.is_some());
+    let mut plan = Plan::new(random::SCENARIO, seed, shape);
+    plan.defects.clone_from(&options.defects);
+    let horizon = random::add_faults(&mut plan, &menu);
+    if cluster.registers.is_some() {
+        // The number of operations determines the cost of a run, so it does not grow with the run's length.
+        let pause = random::time(stream, Nanos(horizon.0 / 800), Nanos(horizon.0 / 40));
+        plan.knobs.set(registers::KEYS, log_uniform(stream, 1, cluster.keys).max(stream.range(1..=cluster.keys)));
+        add_load(&mut plan, pause, stream);
+    }
+    plan
+}
+
+/// Generates the plan of the scenario at `position`, on the smallest cluster.
+pub(super) fn named<F: Facts>(position: usize, seed: u64, options: &GenerateOptions) -> Plan<Declared<F>> {
+    let cluster = &installed::<F>().cluster;
+    let (name, write) = &cluster.scenarios[position];
+    let root = Seed::new(seed).split("scenario").split(*name);
+    let mut plan = Plan::new(name, seed, Shape::smallest());
+    plan.defects.clone_from(&options.defects);
+
+    let stream = &mut root.split("knobs").stream();
+    random::add_latencies(&mut plan, stream, Nanos::millis(5));
+    if let Some(limit) = recovery_limit::<F>() {
+        knobs::set(&mut plan, knobs::RECOVERS_WITHIN, limit);
+    }
+    if cluster.registers.is_some() {
+        add_load(&mut plan, random::time(stream, Nanos::millis(5), Nanos::millis(50)), stream);
+    }
+
+    let mut script = Script::new(plan.setup.node_names(), root.split("script").stream());
+    write(&mut script);
+    (plan.steps, plan.trigger) = script.finish();
+    plan
+}
+
+pub(super) fn left_out<F: Facts>() -> Vec<LeftOut> {
+    let cluster = &installed::<F>().cluster;
+    let mut largest = Shape::<F>::smallest();
+    largest.counts = cluster.groups.iter().map(|group| *group.range().end()).collect();
+    menu(&largest, cluster.releases.first_chunk().map(|[old, new]| (*old, *new))).left_out()
+}
+
+pub(super) fn recovery_limit<F: Facts>() -> Option<Nanos> {
+    installed::<F>().cluster.recovers_within.map(|limit| Nanos(limit.as_nanos() as u64))
+}
+
+fn add_load<F: Facts>(plan: &mut Plan<Declared<F>>, pause: Nanos, stream: &mut Stream) {
+    plan.knobs.set(registers::PAUSE, pause);
+    plan.knobs.set(registers::WRITES, Ratio::percent(one_of(stream, &[20, 50, 50, 80])));
+}
+
+fn menu<F: Facts>(shape: &Shape<F>, upgrade: Option<(&'static str, &'static str)>) -> Menu {
+    let cluster = &installed::<F>().cluster;
+    let mut menu = Menu::new::<Declared<F>>(shape);
+    menu.kinds.retain(|kind| !cluster.without.contains(kind));
+    menu.recovers_within = recovery_limit::<F>();
+    menu.roles = cluster.roles.iter().map(|(name, _)| *name).collect();
+    menu.messages.clone_from(&cluster.messages);
+    menu.operations = cluster.operations.iter().map(|(name, _)| *name).collect();
+    menu.upgrade = upgrade;
+    menu.has_rollbacks = !cluster.without.contains(&ROLLBACK);
+    menu.has_disk_errors = cluster.tolerated.contains(&Tolerate::DiskErrors);
+    if cluster.tolerated.contains(&Tolerate::LostMinority) {
+        menu.losing_groups = shape.groups();
+    }
+    menu
+}

@@ -1,0 +1,222 @@
+//! Describes a declared cluster to the harness.
+//!
+//! The harness asks a system's type for its tables, but a cluster is a value. So a process that runs the command line
+//! installs one cluster, which never changes afterwards. Each `#[test]` gets a process of its own for that.
+
+use std::{any::Any, marker::PhantomData, sync::OnceLock};
+
+use env::event::Facts;
+use failpoints::Catalog;
+use harness::{
+    Event, GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
+    aiming::Aiming,
+    check::{Check, CheckSpec},
+    event::Value,
+    plan::{FactSpec, KnobSpec, Words, name::ROLES},
+    verdict::Class,
+};
+
+use super::{
+    Cluster, hooks,
+    invariant::{Invariant, Observed},
+    linearizable::{Linearizable, Operation},
+    plans, registers,
+    setup::Shape,
+};
+use crate::runner::{Action, OPERATOR, random};
+
+/// The most invariants, and the most scenarios, that a cluster can have.
+pub(super) const TABLE_MAX: usize = 48;
+
+/// Lists a generic function for each position up to [`TABLE_MAX`], since the harness takes functions, not closures.
+macro_rules! for_each_position {
+    ($function:ident) => {
+        for_each_position!($function 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30
+            31 32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47)
+    };
+    ($function:ident $($position:literal)+) => { [$($function::<F, $position>),+] };
+}
+
+type Make<F> = fn() -> Box<dyn Check<Declared<F>>>;
+type Generate<F> = fn(u64, &GenerateOptions) -> Plan<Declared<F>>;
+
+static INSTALLED: OnceLock<Box<dyn Any + Send + Sync>> = OnceLock::new();
+
+/// The cluster of this process, with the tables that are derived from it.
+pub(super) struct Installed<F: Facts> {
+    pub(super) cluster: Cluster<F>,
+    checks: Vec<CheckSpec<Declared<F>>>,
+    scenarios: Vec<&'static Scenario<Declared<F>>>,
+    role_facts: Vec<&'static str>,
+    /// All names that a process can have. The nodes come first.
+    names: Vec<String>,
+    node_count: usize,
+}
+
+/// Makes `cluster` the system of this process. Panics if there already is one.
+pub(super) fn install<F: Facts>(cluster: Cluster<F>) {
+    let makers: [Make<F>; TABLE_MAX] = for_each_position!(make_invariant);
+    let spec = |name, property, source, make| CheckSpec {
+        name,
+        family: "cluster",
+        class: Class::Safety,
+        property,
+        source,
+        topics: &[()],
+        make,
+    };
+    let mut checks = Vec::new();
+    for (invariant, make) in cluster.invariants.iter().zip(makers) {
+        let property = format!("the invariant `{}` holds", invariant.name).leak();
+        checks.push(spec(invariant.name, &*property, "the definition of the cluster", make));
+    }
+    if cluster.registers.is_some() {
+        let property = "the reads and writes of each key have an order that respects real time";
+        checks.push(spec("linearizable", property, "Herlihy and Wing, 1990", || Box::new(Linearizable::default())));
+    }
+
+    let generators: [Generate<F>; TABLE_MAX] = for_each_position!(generate_named);
+    let scenario = |((name, _), generate): (&(&'static str, _), _)| {
+        &*Box::leak(Box::new(Scenario { name, doc: "A scenario of the cluster.", histories: &[], generate }))
+    };
+    let scenarios = cluster.scenarios.iter().zip(generators).map(scenario).collect();
+    let role_facts = cluster.roles.iter().map(|(_, fact)| *fact).collect();
+    let nodes = cluster.node_names();
+    let (node_count, names) = (nodes.len(), [nodes, cluster.client_names(), vec![OPERATOR.to_owned()]].concat());
+    let installed = Installed { cluster, checks, scenarios, role_facts, names, node_count };
+    assert!(INSTALLED.set(Box::new(installed)).is_ok(), "a program has one cluster; use `test` for several");
+}
+
+pub(super) fn installed<F: Facts>() -> &'static Installed<F> {
+    INSTALLED.get().and_then(|installed| installed.downcast_ref()).expect("the command line has installed its cluster")
+}
+
+fn make_invariant<F: Facts, const POSITION: usize>() -> Box<dyn Check<Declared<F>>> {
+    Invariant::<F>::make(POSITION)
+}
+
+fn generate_named<F: Facts, const POSITION: usize>(seed: u64, options: &GenerateOptions) -> Plan<Declared<F>> {
+    plans::named(POSITION, seed, options)
+}
+
+impl<F: Facts> Installed<F> {
+    /// An event file of another cluster may have other names.
+    pub(super) fn static_name(&'static self, name: &str) -> &'static str {
+        self.names.iter().find(|known| *known == name).map_or("?", String::as_str)
+    }
+
+    pub(super) fn is_node(&self, name: &str) -> bool {
+        self.names[..self.node_count].iter().any(|node| node == name)
+    }
+}
+
+impl<F> Cluster<F> {
+    /// Returns the names of the nodes in the largest cluster.
+    pub(super) fn node_names(&self) -> Vec<String> {
+        self.groups.iter().flat_map(|group| group.names(*group.range().end())).collect()
+    }
+
+    pub(super) fn register_clients(&self) -> Vec<String> {
+        let count = self.registers.as_ref().map_or(0, |(count, _)| *count);
+        (1..=count).map(|number| format!("client-{number}")).collect()
+    }
+
+    pub(super) fn client_names(&self) -> Vec<String> {
+        let own = self.clients.iter().flat_map(|group| group.names(*group.range().end()));
+        self.register_clients().into_iter().chain(own).collect()
+    }
+}
+
+/// The installed cluster as a system under test.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Declared<F>(PhantomData<F>);
+
+impl<F: Facts> System for Declared<F> {
+    const COMMAND: &'static str = "";
+
+    type Setup = Shape<F>;
+    type Action = Action;
+    type Fact = F;
+    type ClientEvent = Operation;
+    type Topic = ();
+    type Context = ();
+    type State = Observed<F>;
+
+    fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
+        hooks::run(plan, options)
+    }
+
+    fn processes() -> &'static [&'static str] {
+        let installed = installed::<F>();
+        installed.names[..installed.node_count].iter().map(String::as_str).collect::<Vec<_>>().leak()
+    }
+
+    fn scenarios() -> &'static [&'static Scenario<Self>] {
+        &installed::<F>().scenarios
+    }
+
+    fn swarm() -> &'static Scenario<Self> {
+        const {
+            &Scenario {
+                name: random::SCENARIO,
+                doc: "Random faults, admin operations and upgrades.",
+                histories: &[],
+                generate: |seed, options| plans::random(seed, options, None),
+            }
+        }
+    }
+
+    fn aiming() -> Option<Aiming<Self>> {
+        Some(Aiming {
+            recording_plan: plans::recording,
+            generate: plans::random,
+            left_out: plans::left_out::<F>,
+            is_declared: true,
+        })
+    }
+
+    fn checks() -> &'static [CheckSpec<Self>] {
+        &installed::<F>().checks
+    }
+
+    fn facts() -> Vec<FactSpec> {
+        F::kinds()
+    }
+
+    fn fact_index(fact: &F) -> usize {
+        fact.kind().0
+    }
+
+    fn fact_name(fact: &F) -> &'static str {
+        fact.kind().1
+    }
+
+    fn fact_field<'a>(fact: &'a F, name: &str) -> Option<Value<'a>> {
+        fact.value(name)
+    }
+
+    fn topic(_: &Event<Self>) {}
+
+    fn knobs() -> &'static [KnobSpec] {
+        if installed::<F>().cluster.registers.is_some() { registers::TABLE } else { &[] }
+    }
+
+    fn failpoints() -> Catalog {
+        let cluster = &installed::<F>().cluster;
+        Catalog { sites: &cluster.sites, defects: &cluster.defects }
+    }
+
+    fn words() -> Words {
+        let cluster = &installed::<F>().cluster;
+        Words::from([
+            ("release", cluster.releases.clone()),
+            ("kind of message", cluster.messages.clone()),
+            ("admin operation", cluster.operations.iter().map(|(name, _)| *name).collect()),
+            (ROLES, cluster.roles.iter().map(|(name, _)| *name).collect()),
+        ])
+    }
+
+    fn timeline_facts() -> &'static [&'static str] {
+        &installed::<F>().role_facts
+    }
+}

@@ -1,0 +1,39 @@
+//! The cluster runner: the steps and phases of a run that suit every system of several processes.
+//!
+//! Most systems use it through [`Cluster`](crate::Cluster). One that implements [`System`] itself can name its
+//! processes with `harness::small_system!(processes: …)`, import [`Action`], and call [`run`]. One with steps of its
+//! own, such as the built-in store, implements [`Hooks`] and calls [`phases`].
+//!
+//! | item | job |
+//! |---|---|
+//! | [`Action`] | the general steps |
+//! | [`Runner`], [`Machine`] | the processes of a run, and the state that outlives their restarts |
+//! | [`Hooks`] | the decisions that a system makes itself |
+//! | [`phases`] | boots the system, executes the steps, ends all faults, and waits for progress |
+//! | [`knobs`] | the speed of disks and links |
+//! | [`random`] | parts of random plans |
+
+mod action;
+mod expectations;
+mod faults;
+mod hooks;
+pub mod knobs;
+mod machine;
+mod nemesis;
+mod phases;
+pub(crate) mod processes;
+pub(crate) mod progress;
+pub mod random;
+mod state;
+
+pub use self::{
+    action::{Action, DiskFault, FilterAction, MessageKind, Operation, Release},
+    hooks::{Hooks, Lasting},
+    machine::{Incarnation, Machine},
+    nemesis::Nemesis,
+    phases::phases,
+    processes::run,
+    state::{OPERATOR, Runner},
+};
+#[cfg(doc)]
+use harness::System;

@@ -1,0 +1,155 @@
+//! Requires progress after the faults end. Otherwise a server that never replies would pass.
+//!
+//! Progress means that a checker tests its property again. A sound system may stop making progress, for example if its
+//! checker counts only restarts. So a run without progress fails only if its plan sets `run.recovers-within`, which
+//! generators do if the recording run made progress until its end. Otherwise it has no verdict.
+
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+use env::SILENCE_MAX;
+use harness::{
+    System,
+    check::Violation,
+    plan::{Action as _, Nanos},
+    run::Failure,
+    system::Setup as _,
+    verdict::Class,
+};
+
+use super::{Runner, knobs};
+use crate::{disk::DiskConfig, fabric::Link};
+
+/// The name that reports show in place of a checker.
+pub(crate) const CHECK: &str = "recovers";
+
+/// The time for a recovery, unless the system sets another. It allows for backoffs that grew during a long outage.
+pub(crate) const RECOVERY_LIMIT: Nanos = Nanos::secs(60);
+
+/// How long a run continues without faults before progress counts, so that a reply in flight does not.
+pub(crate) const QUIET: Duration = Duration::from_secs(1);
+
+const POLL: Duration = Duration::from_millis(20);
+
+impl<S: System> Runner<S> {
+    pub(crate) fn clients(&self) -> Vec<String> {
+        let (mut endpoints, nodes) = (self.run.plan.setup.endpoints(), self.run.plan.setup.nodes());
+        endpoints.retain(|name| !nodes.contains(name));
+        endpoints
+    }
+
+    /// Waits until `is_met` returns true, and returns false if `limit` passes before.
+    pub(crate) async fn wait_until(&self, limit: Duration, is_met: impl Fn() -> bool) -> bool {
+        let deadline_ns = self.run.sim.true_ns() + limit.as_nanos() as u64;
+        while !is_met() {
+            if self.run.sim.true_ns() >= deadline_ns {
+                return false;
+            }
+            self.run.sim.sleep(POLL).await;
+        }
+        true
+    }
+
+    /// Adds the time for which faults can outlast their end to a limit for the recovery.
+    pub(crate) fn allow_for_faults(&self, limit: Nanos) -> Duration {
+        limit.duration() + Duration::from_nanos(self.lingering_ns.load(Relaxed))
+    }
+
+    /// Gives disks and links their ordinary speed, because a sound system may need that to make progress.
+    pub(crate) fn restore_speed(&self) {
+        self.run.sim.fabric().set_default_link(Link::default());
+        for process in self.run.sim.processes() {
+            let capacity_bytes = process.disk().config().capacity_bytes;
+            process.disk().set_config(DiskConfig { capacity_bytes, ..DiskConfig::default() });
+        }
+    }
+
+    /// Completes a recording run with the tasks of the nodes.
+    pub(crate) fn record_tasks(&self) {
+        let Some(tasks) = self.run.sim.core.task_names.get() else { return };
+        let nodes: Vec<_> = self.run.plan.setup.nodes().iter().map(|name| self.id(name)).collect();
+        let tasks = tasks.lock();
+        let mut names: Vec<_> = tasks.iter().filter(|it| nodes.contains(&it.1)).map(|it| it.0.to_owned()).collect();
+        names.dedup();
+        self.run.recorder.with_targets(|recording| recording.tasks = names);
+    }
+}
+
+/// A count that grows with each sign of progress.
+struct Progress<'a, S: System> {
+    runner: &'a Runner<S>,
+    /// The processes whose facts count too. A checker may test its property only at the end, or may be disabled.
+    reporters: Vec<String>,
+}
+
+impl<'a, S: System> Progress<'a, S> {
+    fn new(runner: &'a Runner<S>, has_all_checks: bool) -> Self {
+        let with = |reporters| Self { runner, reporters };
+        let (checked, of_clients) = (with(Vec::new()), with(runner.clients()));
+        match checked.count() {
+            1.. if has_all_checks => checked,
+            count if of_clients.count() != count => of_clients,
+            _ => with(runner.run.plan.setup.endpoints()),
+        }
+    }
+
+    fn count(&self) -> u64 {
+        let recorder = &self.runner.run.recorder;
+        let facts = self.reporters.iter().map(|name| recorder.fact_count(self.runner.id(name)));
+        recorder.tallies().iter().map(|tally| tally.reached).chain(facts).fold(0, u64::wrapping_add)
+    }
+}
+
+/// Waits for the next sign of progress, while faults go on.
+pub(crate) async fn settle<S: System>(runner: &Runner<S>) -> Result<(), String> {
+    let progress = Progress::new(runner, true);
+    let before = progress.count();
+    let has_progressed = runner.wait_until(RECOVERY_LIMIT.duration(), || progress.count() != before).await;
+    if has_progressed { Ok(()) } else { Err(format!("no checker saw progress within {RECOVERY_LIMIT}")) }
+}
+
+/// Checks for progress after the faults have ended. `has_all_checks` is false if the user has disabled a checker.
+pub(crate) async fn converge<S: System>(runner: &Runner<S>, has_all_checks: bool) -> Result<(), Failure> {
+    runner.restore_speed();
+    let (progress, clients) = (Progress::new(runner, has_all_checks), runner.clients());
+    let at_healing = progress.count();
+    // Both ends of a forgotten connection must notice it before the checkers finish.
+    let forgets = runner.run.plan.steps.iter().any(|step| step.action.kind() == "forget");
+    runner.run.sim.sleep(if forgets { SILENCE_MAX + QUIET } else { QUIET }).await;
+    runner.record_tasks();
+    // A system without checkers tests only that no process fails.
+    if runner.run.recorder.tallies().is_empty() {
+        return Ok(());
+    }
+
+    let required_within = Some(knobs::get(&runner.run.plan, knobs::RECOVERS_WITHIN)).filter(|it| *it > Nanos::ZERO);
+    let limit = required_within.unwrap_or(RECOVERY_LIMIT);
+    let have_returned = || !clients.is_empty() && clients.iter().all(|it| !runner.machine(it).process.is_running());
+    let traffic = || clients.iter().map(|name| runner.run.sim.core.connection_count(runner.id(name))).collect();
+    let (before, had_returned, traffic_before): (_, _, Vec<_>) = (progress.count(), have_returned(), traffic());
+    runner.wait_until(runner.allow_for_faults(limit), || have_returned() || progress.count() != before).await;
+    // Clients that have no connection, and never try to get one, have finished as well.
+    let are_idle = !clients.is_empty() && traffic() == traffic_before && traffic_before.iter().all(|it| it.open == 0);
+    if had_returned || are_idle || progress.count() != if have_returned() { at_healing } else { before } {
+        runner.run.recorder.with_targets(|recording| recording.makes_progress = true);
+        return Ok(());
+    }
+
+    let missing = format!("no checker saw progress within {limit} after all faults ended");
+    match required_within {
+        _ if have_returned() => {
+            Err(runner.unarmed(CHECK, "the clients returned without any progress after the faults".to_owned()))
+        }
+        Some(_) => {
+            runner.finish_checks();
+            let detail = format!("{missing}, although the system keeps working without faults");
+            runner.report_liveness_violation(CHECK, *Violation::new("no-progress", detail));
+            Ok(())
+        }
+        // Without a client, no request waits for an answer.
+        None if clients.is_empty() => Ok(()),
+        None => {
+            let remedy = "if the system works, count its answers in a checker, or let the clients return";
+            Err(Failure { class: Class::Inconclusive, ..runner.unarmed(CHECK, format!("{missing}; {remedy}")) })
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Generates random plans from the general steps, and offers their parts to systems with a generator of their own.
+//!
+//! A plan is a series of *episodes*. Each begins at a random time, at an event of the recording run, or relative to an
+//! earlier episode. Each plan enables only some kinds of faults, as in swarm testing. All times have a logarithmic
+//! scale, because the generator does not know the system's timeouts.
+
+mod episodes;
+mod failpoints;
+mod faults;
+mod menu;
+mod targets;
+
+use harness::{
+    Plan, Seed, Stream, System,
+    plan::{Between, Nanos, Ratio, Step},
+};
+
+pub(crate) use self::menu::Menu;
+pub use self::{
+    failpoints::Failpoints,
+    targets::{Target, declared_targets},
+};
+use super::{knobs, processes::GeneralSteps};
+
+/// The name of the scenario of random plans.
+pub(crate) const SCENARIO: &str = "random";
+
+/// The length of the recording run. It covers timers of up to half a minute.
+const RECORDING: Nanos = Nanos::secs(32);
+
+/// Returns a duration between 1 ms and 4 s. Its order of magnitude is drawn first.
+pub fn any_duration(stream: &mut Stream) -> Nanos {
+    let (least, most) = one_of(stream, &[(1, 10), (10, 100), (100, 1_000), (1_000, 4_000)]);
+    Nanos::millis(stream.range(least..=most))
+}
+
+/// Returns the fault-free plan whose events random plans aim at.
+pub(crate) fn recording_plan<S: System>(setup: S::Setup) -> Plan<S> {
+    let mut plan = Plan::new(SCENARIO, 1, setup);
+    knobs::set(&mut plan, knobs::RUN_FOR, RECORDING);
+    // With zero latencies, a client without pauses would make this run far more expensive than the others.
+    knobs::set(&mut plan, knobs::NET_DELAY, Between::new(Nanos::micros(500), Nanos::millis(2)));
+    knobs::set(&mut plan, knobs::DISK_SYNC, Between::new(Nanos::micros(500), Nanos::millis(2)));
+    plan
+}
+
+/// Adds knobs and steps to an empty plan. Returns the time within which its episodes begin.
+pub(crate) fn add_faults<S: System<Action: GeneralSteps>>(plan: &mut Plan<S>, menu: &Menu) -> Nanos {
+    let root = Seed::new(plan.seed).split(SCENARIO);
+    let horizon = draw_horizon(&mut root.split("horizon").stream(), menu.active_for);
+    let stream = &mut root.split("knobs").stream();
+    let is_slow = stream.ratio(1, 8);
+    add_latencies(plan, stream, if is_slow { Nanos::millis(50) } else { Nanos::millis(5) });
+    if stream.ratio(1, 2) {
+        for knob in [knobs::NET_LOSS, knobs::NET_DUPLICATE, knobs::NET_REORDER] {
+            if stream.ratio(2, 3) {
+                knobs::set(plan, knob, Ratio::ppm(log_uniform(stream, 2_000, 200_000) as u32));
+            }
+        }
+    }
+    knobs::set(plan, knobs::RUN_FOR, horizon);
+    if let Some(limit) = menu.recovers_within {
+        knobs::set(plan, knobs::RECOVERS_WITHIN, limit);
+    }
+
+    let steps = episodes::draw(menu, horizon, root).into_iter();
+    plan.steps = steps.map(|step| Step { when: step.when, action: S::Action::from_general(step.action) }).collect();
+    horizon
+}
+
+/// Draws the speed of links and disks. A frame takes at most `slowest`, and a sync twice as long.
+pub(crate) fn add_latencies<S: System>(plan: &mut Plan<S>, stream: &mut Stream, slowest: Nanos) {
+    for (knob, least, most, share) in [
+        (knobs::NET_DELAY, Nanos::micros(200), slowest, 4),
+        (knobs::DISK_SYNC, Nanos::micros(500), Nanos(2 * slowest.0), 4),
+        (knobs::DISK_WRITE, Nanos::micros(10), Nanos(slowest.0 / 5), 2),
+        (knobs::DISK_NAMES, Nanos::micros(10), Nanos(slowest.0 / 5), 3),
+        (knobs::DISK_READ, Nanos::micros(10), Nanos(slowest.0 / 10), 1),
+    ] {
+        let most = time(stream, least, most);
+        let least = Nanos(most.0 / one_of(stream, &[2, 4, 10]));
+        if stream.ratio(share, 4) {
+            knobs::set(plan, knob, Between::new(least, most));
+        }
+    }
+}
+
+/// Long plans cost more, so they are rarer. Faults after the system's last event test little.
+fn draw_horizon(stream: &mut Stream, active_for: Option<Nanos>) -> Nanos {
+    let (least, most) = if stream.ratio(1, 7) { (8_000, 40_000) } else { (500, 8_000) };
+    let horizon = time(stream, Nanos::millis(least), Nanos::millis(most));
+    match active_for {
+        Some(active) if stream.ratio(3, 4) => horizon.min(Nanos(rounded(2 * active.0)).max(Nanos::millis(10))),
+        _ => horizon,
+    }
+}
+
+/// Returns a time from `least` to `most` on a logarithmic scale, with three significant digits.
+pub(crate) fn time(stream: &mut Stream, least: Nanos, most: Nanos) -> Nanos {
+    Nanos(rounded(log_uniform(stream, least.0, most.0)))
+}
+
+/// Returns a number from `least` to `most`, where each doubling is equally likely.
+pub(crate) fn log_uniform(stream: &mut Stream, least: u64, most: u64) -> u64 {
+    let least = least.clamp(1, most.max(1));
+    let most = most.max(least);
+    let doublings = u64::from((most / least).ilog2());
+    loop {
+        let low = least << stream.range(0..=doublings);
+        let high = most.min(2 * low - 1);
+        // The last doubling may be incomplete, and is then less likely.
+        if doublings == 0 || stream.ratio(high - low + 1, low) {
+            return stream.range(low..=high);
+        }
+    }
+}
+
+fn rounded(number: u64) -> u64 {
+    let unit = 10u64.pow(number.max(1).ilog10().saturating_sub(2));
+    number / unit * unit
+}
+
+pub(crate) fn one_of<T: Clone>(stream: &mut Stream, list: &[T]) -> T {
+    stream.pick(list).expect("the list is not empty").clone()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_doubling_is_equally_likely_and_the_bounds_hold() {
+        let (mut stream, mut counts) = (Seed::new(1).stream(), [0; 4]);
+        for _ in 0..4_000 {
+            counts[(log_uniform(&mut stream, 100, 1_599) / 100).ilog2() as usize] += 1;
+        }
+        assert!(counts.iter().all(|count| (900..1_100).contains(count)), "{counts:?}");
+        for (least, most, only) in [(1, 1, 1), (0, 0, 1), (7, 7, 7), (9, 3, 3), (1 << 50, 1 << 50, 1 << 50)] {
+            assert_eq!(log_uniform(&mut stream, least, most), only);
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! Decides when the faults, admin operations and upgrades of a random plan begin, and which node they hit.
+
+use harness::{
+    Seed, Stream,
+    plan::{Nanos, Node, On, PointAction, Site, Step, When},
+};
+
+use super::{
+    Menu, Target,
+    faults::{self, Episode, Steps},
+    log_uniform, one_of, rounded, time,
+};
+use crate::{
+    disk::CrashKeep,
+    runner::{Action, Operation, Release},
+};
+
+const EPISODES_MAX: u64 = 24;
+const OPERATIONS_MAX: u64 = 12;
+const SERIES_MAX: u64 = 5;
+
+/// The `argument` of an admin operation is below this.
+const ARGUMENTS: u64 = 100;
+
+/// Draws the steps of a plan. Its episodes begin within `horizon`.
+pub(super) fn draw(menu: &Menu, horizon: Nanos, root: Seed) -> Vec<Step<Action>> {
+    let mut stream = root.split("episodes").stream();
+    let favourite = draw_target(menu, &mut stream);
+    let mut plan = Schedule { menu, horizon, stream, steps: Vec::new(), anchors: Vec::new(), favourite };
+
+    plan.add_permanent_failpoints(root);
+    plan.add_upgrades();
+    let count = log_uniform(&mut plan.stream, 1, EPISODES_MAX);
+    let has_operations = !menu.operations.is_empty() && menu.has("admin") && plan.stream.ratio(3, 4);
+    let operations = if has_operations { log_uniform(&mut plan.stream, 1, OPERATIONS_MAX) } else { 0 };
+    let mut are_faults: Vec<bool> = (0..count + operations).map(|number| number < count).collect();
+    plan.stream.shuffle(&mut are_faults);
+
+    let weighted = faults::draw_weights(menu, root);
+    for is_fault in are_faults {
+        if !is_fault {
+            plan.add_operation();
+        } else if let Some(fault) = plan.stream.pick(&weighted) {
+            plan.add_fault(fault, count);
+        }
+    }
+    plan.add_losses();
+    plan.add_final_power_loss();
+    plan.add_certain_fault();
+    plan.steps
+}
+
+/// The steps of a plan so far.
+struct Schedule<'a> {
+    menu: &'a Menu,
+    horizon: Nanos,
+    stream: Stream,
+    steps: Vec<Step<Action>>,
+    anchors: Vec<Anchor>,
+    /// The target of half of the aimed faults. A narrow window needs several attempts.
+    favourite: Option<&'a Target>,
+}
+
+/// The first step of an episode, which later ones can follow.
+#[derive(Clone)]
+struct Anchor {
+    number: u64,
+    victim: String,
+    lasting: Nanos,
+}
+
+impl<'a> Schedule<'a> {
+    /// `episodes` is their number in the plan. Many long faults would leave the system no time to work.
+    fn add_fault(&mut self, fault: &faults::Kind, episodes: u64) {
+        let longest = Nanos((2 * self.horizon.0 * 3 / (episodes + 2)).min(Nanos::secs(30).0));
+        let shortest = if self.stream.ratio(1, 3) { Nanos::millis(1) } else { Nanos(longest.0 / 16) };
+        let lasting = time(&mut self.stream, shortest, longest);
+        let (mut when, victim) = self.draw_start();
+        // Some bugs need the same fault at several successive occurrences of an event.
+        let is_series = matches!(when, When::On(_)) && self.stream.ratio(1, 4);
+        for _ in 0..if is_series { self.stream.range(2..=SERIES_MAX) } else { 1 } {
+            let episode = &mut Episode { menu: self.menu, victim: &victim, lasting, stream: &mut self.stream };
+            let (steps, first) = ((fault.draw)(episode), self.steps.len() as u64 + 1);
+            if steps.is_empty() {
+                return;
+            }
+            self.add(when.clone(), victim.clone(), lasting, steps);
+            if let When::On(on) = &mut when {
+                (on.after, on.nth) = (Some(first), 1);
+            }
+        }
+    }
+
+    /// Cuts the power of all nodes at the end. Earlier damage to their files shows only when they start again.
+    fn add_final_power_loss(&mut self) {
+        if !self.menu.has("power-loss") || self.stream.ratio(2, 3) {
+            return;
+        }
+        for node in &self.menu.nodes {
+            let (node, keep, down) = (Node::new(node), CrashKeep::Seeded, Nanos::ZERO);
+            self.push(When::At(self.horizon), Action::PowerLoss { node, keep, down });
+        }
+    }
+
+    fn add_operation(&mut self) {
+        let (when, victim) = self.draw_start();
+        let count = one_of(&mut self.stream, &[1, 1, 2]);
+        let operation = |number| {
+            let operation = Operation::new(one_of(&mut self.stream, &self.menu.operations));
+            let node = if number == 0 { victim.clone() } else { one_of(&mut self.stream, &self.menu.nodes) };
+            (Nanos::ZERO, Action::Admin { operation, node: Node::new(node), argument: self.stream.below(ARGUMENTS) })
+        };
+        let mut steps: Steps = (0..count).map(operation).collect();
+        // Steps that follow an operation wait for its end. Those that follow this note overlap with it.
+        steps.insert(0, (Nanos::ZERO, Action::Note {}));
+        self.add(when, victim, Nanos::millis(10), steps);
+    }
+
+    /// Adds the steps of an episode. Their times count from the first one.
+    fn add(&mut self, when: When, victim: String, lasting: Nanos, steps: Steps) {
+        let mut steps = steps.into_iter();
+        let Some((_, first)) = steps.next() else { return };
+        let number = self.push(when, first);
+        for (wait, action) in steps {
+            self.push(When::After { step: number, wait }, action);
+        }
+        self.anchors.push(Anchor { number, victim, lasting });
+    }
+
+    fn push(&mut self, when: When, action: Action) -> u64 {
+        self.steps.push(Step { when, action });
+        self.steps.len() as u64
+    }
+
+    fn any_time(&mut self) -> Nanos {
+        Nanos(rounded(self.stream.range(0..=self.horizon.0)))
+    }
+
+    /// Returns a node, or a role.
+    fn any_victim(&mut self) -> String {
+        match self.stream.pick(&self.menu.roles) {
+            Some(role) if self.stream.ratio(2, 5) => (*role).to_owned(),
+            _ => one_of(&mut self.stream, &self.menu.nodes),
+        }
+    }
+
+    /// Returns the start of an episode, and its victim.
+    fn draw_start(&mut self) -> (When, String) {
+        let target = if self.stream.ratio(1, 2) { self.favourite } else { draw_target(self.menu, &mut self.stream) };
+        let anchor = self.stream.pick(&self.anchors).cloned();
+        match (self.stream.below(10), target, anchor) {
+            (0..4, Some(target), anchor) => self.aim(target, anchor),
+            (4..7, _, Some(anchor)) => {
+                // The system is most fragile at the start of a fault, and right after its end.
+                let offset = if self.stream.ratio(1, 2) { anchor.lasting } else { Nanos::ZERO };
+                let delay = time(&mut self.stream, Nanos::micros(100), Nanos(self.horizon.0 / 2));
+                let is_named = self.menu.nodes.contains(&anchor.victim);
+                let victim = match self.stream.ratio(2, 5) {
+                    true if is_named => anchor.victim,
+                    true => "same".to_owned(),
+                    false => self.any_victim(),
+                };
+                (When::After { step: anchor.number, wait: Nanos(offset.0 + delay.0) }, victim)
+            }
+            _ => (When::At(self.any_time()), self.any_victim()),
+        }
+    }
+
+    /// Returns a start at an occurrence of `target`. Only systems with the step `note` have roles.
+    fn aim(&mut self, target: &Target, anchor: Option<Anchor>) -> (When, String) {
+        let has_roles = self.menu.has("note");
+        let sighting = self.stream.pick(&target.sightings);
+        let first_ns = sighting.map_or(0, |seen| seen.times_ns[0]);
+        let within = Nanos(rounded(self.horizon.0.max(first_ns + first_ns / 2)));
+        let mut on = On { within, ..target.on.clone() };
+
+        // Events that occur only at the start recur after a restart, so they follow an earlier episode.
+        let doublings = sighting.map_or(0, |seen| seen.times_ns.iter().filter(|ns| **ns <= within.0).count());
+        match (self.stream.below(3), anchor) {
+            (0, Some(anchor)) => on.after = Some(anchor.number),
+            (0 | 1, _) if has_roles && doublings > 2 => {
+                let at = self.any_time();
+                on.after = Some(self.push(When::At(at), Action::Note {}));
+            }
+            _ => on.nth = log_uniform(&mut self.stream, 1, 1 << doublings.saturating_sub(1)),
+        }
+        on.nth += one_of(&mut self.stream, &[0, 0, 0, 1, 2]);
+
+        let is_node = sighting.is_none_or(|seen| seen.is_node);
+        let victim = match sighting {
+            _ if !is_node || self.stream.ratio(1, 4) => self.any_victim(),
+            _ if has_roles => "reporter".to_owned(),
+            Some(seen) if target.sightings.len() == 1 && self.stream.ratio(3, 4) => seen.process.clone(),
+            _ => one_of(&mut self.stream, &self.menu.nodes),
+        };
+        if is_node && !has_roles && target.can_name_node && self.stream.ratio(3, 4) {
+            on.node = Some(Node::new(&victim));
+        }
+        if has_roles && self.stream.ratio(2, 5) {
+            let step = self.push(When::On(on), Action::Note {});
+            return (When::After { step, wait: time(&mut self.stream, Nanos::micros(20), Nanos::millis(50)) }, victim);
+        }
+        (When::On(on), victim)
+    }
+
+    fn add_permanent_failpoints(&mut self, root: Seed) {
+        if !self.menu.has("failpoint") || self.stream.ratio(2, 3) {
+            return;
+        }
+        for (number, site, action) in self.menu.failpoints.permanent(root.split("site"), self.menu.nodes.len() as u64) {
+            let node = Node::new(&self.menu.nodes[number as usize - 1]);
+            let (site, action) = (Site::new(site.name()), PointAction::new(action));
+            self.push(When::At(Nanos::ZERO), Action::Failpoint { node, site, action });
+        }
+    }
+
+    /// Adds an upgrade, which may be partial, and may be rolled back and repeated.
+    fn add_upgrades(&mut self) {
+        let Some((old, new)) = self.menu.upgrade.filter(|_| self.menu.has("upgrade")) else { return };
+        let mut times: Vec<Nanos> = (0..self.stream.range(1..=3)).map(|_| self.any_time()).collect();
+        times.sort();
+        for (number, at) in times.into_iter().enumerate() {
+            let release = Release::new(if number % 2 == 1 && self.menu.has_rollbacks { old } else { new });
+            let every = time(&mut self.stream, Nanos::millis(1), Nanos(self.horizon.0 / 4));
+            let every = Some(every).filter(|_| self.stream.ratio(3, 4));
+            let nodes = Some(self.stream.range(1..=self.menu.nodes.len() as u64)).filter(|_| self.stream.ratio(1, 3));
+            let victim = self.menu.nodes[0].clone();
+            let steps = vec![(Nanos::ZERO, Action::Upgrade { release, every, nodes })];
+            self.add(When::At(at), victim, every.unwrap_or_default(), steps);
+        }
+    }
+
+    fn add_losses(&mut self) {
+        for group in &self.menu.losing_groups {
+            if group.len() < 3 || !self.menu.has("lose") || self.stream.ratio(3, 4) {
+                continue;
+            }
+            let mut nodes = group.clone();
+            self.stream.shuffle(&mut nodes);
+            for node in &nodes[..self.stream.range(1..=(group.len() as u64 - 1) / 2) as usize] {
+                let at = self.any_time();
+                self.push(When::At(at), Action::Lose { node: Node::new(node) });
+            }
+        }
+    }
+
+    /// Adds a fault that cannot miss, unless the plan has one. A run whose faults all miss proves nothing.
+    fn add_certain_fault(&mut self) {
+        let is_certain = |step: &Step<Action>| match (&step.when, &step.action) {
+            (When::At(_), Action::PowerLoss { node, .. } | Action::Pause { node, .. }) => {
+                self.menu.nodes.contains(&node.to_string())
+            }
+            _ => false,
+        };
+        let certain = faults::available(self.menu).filter(|fault| ["pause", "power-loss"].contains(&fault.kind));
+        if let Some(fault) = certain.last()
+            && !self.steps.iter().any(is_certain)
+        {
+            let (at, victim) = (self.any_time(), one_of(&mut self.stream, &self.menu.nodes));
+            let lasting = time(&mut self.stream, Nanos::millis(1), self.horizon);
+            let steps =
+                (fault.draw)(&mut Episode { menu: self.menu, victim: &victim, lasting, stream: &mut self.stream });
+            self.add(When::At(at), victim, lasting, steps);
+        }
+    }
+}
+
+/// Prefers the events of the recording run. The others need faults first, or never occur.
+fn draw_target<'a>(menu: &'a Menu, stream: &mut Stream) -> Option<&'a Target> {
+    let (seen, unseen): (Vec<_>, Vec<_>) = menu.targets.iter().partition(|target| !target.sightings.is_empty());
+    let unseen_facts: Vec<_> = unseen.iter().copied().filter(|target| target.component != "disk").collect();
+    let targets = match stream.below(10) {
+        0 | 1 if !unseen_facts.is_empty() => &unseen_facts,
+        2 => &unseen,
+        _ if seen.is_empty() => &unseen,
+        _ => &seen,
+    };
+    stream.pick(targets).copied()
+}

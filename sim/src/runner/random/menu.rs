@@ -1,0 +1,90 @@
+//! Everything that the random plans of one system can draw from.
+
+use harness::{
+    System,
+    aiming::Recording,
+    plan::{Action as _, Nanos, vocabulary},
+    run::{LeftOut, Target as Coverage},
+    system::Setup as _,
+};
+
+use super::{Failpoints, Target, declared_targets, faults, targets};
+use crate::runner::progress::RECOVERY_LIMIT;
+
+/// The names and the faults that a system offers. It has no type parameter, so the generator is compiled only once.
+pub(crate) struct Menu {
+    pub(super) nodes: Vec<String>,
+    pub(super) clients: Vec<String>,
+    /// The kinds of steps that plans may contain.
+    pub(crate) kinds: Vec<&'static str>,
+    pub(super) targets: Vec<Target>,
+    pub(super) failpoints: Failpoints,
+    pub(super) tasks: Vec<String>,
+    /// The time of the recording run's last event.
+    pub(crate) active_for: Option<Nanos>,
+    /// The limit for progress after the faults, if the system must make any.
+    pub(crate) recovers_within: Option<Nanos>,
+    pub(crate) roles: Vec<&'static str>,
+    pub(crate) messages: Vec<&'static str>,
+    pub(crate) operations: Vec<&'static str>,
+    /// The release of this plan, and the one to upgrade to.
+    pub(crate) upgrade: Option<(&'static str, &'static str)>,
+    pub(crate) has_rollbacks: bool,
+    pub(crate) has_disk_errors: bool,
+    /// The groups of nodes that may each lose a minority.
+    pub(crate) losing_groups: Vec<Vec<String>>,
+}
+
+impl Menu {
+    pub(crate) fn new<S: System>(setup: &S::Setup) -> Self {
+        let (nodes, mut clients, mut facts) = (setup.nodes(), setup.endpoints(), S::facts());
+        clients.retain(|name| !nodes.contains(name));
+        // In an `on` table, these fields would clash with its own keys.
+        facts.retain(|fact| fact.fields.iter().all(|(name, _)| !["nth", "fact"].contains(name)));
+        Self {
+            nodes,
+            clients,
+            kinds: S::Action::KINDS.iter().map(|kind| kind.name).collect(),
+            targets: declared_targets(&facts, &[], Nanos::ZERO),
+            failpoints: Failpoints::new(vocabulary::sites::<S>().collect(), Vec::new()),
+            tasks: Vec::new(),
+            active_for: None,
+            recovers_within: None,
+            roles: Vec::new(),
+            messages: Vec::new(),
+            operations: Vec::new(),
+            upgrade: None,
+            has_rollbacks: false,
+            has_disk_errors: false,
+            losing_groups: Vec::new(),
+        }
+    }
+
+    /// Adds the events and the tasks of a fault-free run of `setup`.
+    pub(crate) fn add_recording<S: System>(&mut self, recording: &Recording, setup: &S::Setup) {
+        targets::add_sightings(&mut self.targets, &recording.targets, &setup.endpoints(), setup.nodes().len());
+        self.tasks = recording.tasks.iter().filter(|name| !name.is_empty()).cloned().collect();
+        self.active_for = recording.targets.iter().map(|target| Nanos(target.last_ns)).max();
+        if recording.makes_progress {
+            self.recovers_within.get_or_insert(RECOVERY_LIMIT);
+        }
+    }
+
+    pub(super) fn has(&self, kind: &str) -> bool {
+        self.kinds.contains(&kind)
+    }
+
+    /// Returns the kinds of steps that no random plan contains, or that depend on the recording run.
+    pub(crate) fn left_out(&self) -> Vec<LeftOut> {
+        let is_drawn = |name: &str| match name {
+            _ if !self.has(name) => false,
+            "admin" => !self.operations.is_empty(),
+            "upgrade" => self.upgrade.is_some(),
+            "lose" => self.losing_groups.iter().any(|group| group.len() > 2),
+            _ => faults::available(self).any(|fault| fault.kind == name),
+        };
+        let names = crate::runner::Action::KINDS.iter().map(|kind| kind.name).filter(|name| !is_drawn(name));
+        let reason = "it is for written plans, or the system does not offer it";
+        names.map(|name| LeftOut { target: Coverage::Step, name, reason }).collect()
+    }
+}

@@ -1,0 +1,204 @@
+//! The processes of a run, and the operations that start, stop and heal them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::Future,
+    panic::Location,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use env::Env;
+use harness::{
+    System,
+    event::{FileLeft, SimulatorEvent},
+};
+use spin::Mutex;
+use tracing::Instrument as _;
+
+use super::{Machine, knobs};
+use crate::{
+    Exit, Handle, ProcessId,
+    disk::CrashKeep,
+    run::{Run, Steps},
+};
+
+/// The name of the process that sends admin commands, if a system has one. No fault reaches it.
+pub const OPERATOR: &str = "operator";
+
+/// How long a process may take to shut down before it is killed.
+const STOP_LIMIT: Duration = Duration::from_secs(10);
+
+/// All processes of one run.
+#[non_exhaustive]
+pub struct Runner<S: System> {
+    /// The simulation, the plan and the recorder.
+    pub run: Run<S>,
+    machines: BTreeMap<String, Arc<Machine>>,
+    /// The number of steps that pause the clients at the moment.
+    pub(super) client_pauses: AtomicUsize,
+    /// The longest time for which a fault can still have an effect after its end.
+    pub(super) lingering_ns: AtomicU64,
+    /// The positions of the expectations that have not been met yet.
+    pub(super) open_expectations: Mutex<BTreeSet<usize>>,
+    /// The position and the site of each step that has switched a failpoint on.
+    pub(super) failpoint_steps: Mutex<Vec<(usize, String)>>,
+}
+
+impl<S: System> Runner<S> {
+    /// Takes over the processes of `run`, and applies the plan's [`knobs`] to their disks and links. It starts none.
+    pub fn new(run: &Run<S>) -> Arc<Self> {
+        let disk = knobs::disk_config(&run.plan.knobs, S::knobs());
+        let mut machines = BTreeMap::new();
+        for process in run.sim.processes() {
+            process.disk().set_config(disk.clone());
+            machines.insert(process.name().to_string(), Arc::new(Machine::new(process)));
+        }
+        run.sim.fabric().set_default_link(knobs::link(&run.plan.knobs, S::knobs()));
+        run.recorder.reports_starts.store(true, Relaxed);
+        if run.recorder.with_targets(|_| ()).is_some() {
+            run.sim.core.task_names.get_or_init(Mutex::default);
+        }
+        Arc::new(Self {
+            run: run.clone(),
+            machines,
+            client_pauses: AtomicUsize::new(0),
+            lingering_ns: AtomicU64::new(0),
+            open_expectations: Mutex::default(),
+            failpoint_steps: Mutex::default(),
+        })
+    }
+
+    /// The process of this name. Panics if the run has none.
+    pub fn machine(&self, name: &str) -> &Arc<Machine> {
+        &self.machines[name]
+    }
+
+    /// The id of the process of this name.
+    pub fn id(&self, name: &str) -> ProcessId {
+        self.machine(name).process.id()
+    }
+
+    /// Records an event about a process that the run itself causes.
+    pub fn record(&self, process: ProcessId, event: SimulatorEvent) {
+        self.run.recorder.simulator(self.run.sim.stamp_now(), process, 0, event);
+    }
+
+    /// Whether a step `pause-clients` lasts. Clients should then begin no operation.
+    pub fn are_clients_paused(&self) -> bool {
+        self.client_pauses.load(Relaxed) > 0
+    }
+
+    /// Starts a process that runs `main`, unless it is lost. Kills the process first if it runs.
+    ///
+    /// Unless the system [manages its processes](System::MANAGES_PROCESSES), the runner restarts one that returns an
+    /// error while a step injects errors.
+    #[track_caller]
+    pub fn start<F, Fut>(&self, name: &str, main: F)
+    where
+        F: Fn(Handle, Env<S::Fact>) -> Fut + Send + Sync + 'static,
+        Fut: Future + Send + 'static,
+        Fut::Output: Into<Exit>,
+    {
+        self.start_from(Location::caller(), name, main);
+    }
+
+    /// Like [`Runner::start`], for a call on behalf of `place`.
+    pub(crate) fn start_from<F, Fut>(&self, place: &'static Location<'static>, name: &str, main: F)
+    where
+        F: Fn(Handle, Env<S::Fact>) -> Fut + Send + Sync + 'static,
+        Fut: Future + Send + 'static,
+        Fut::Output: Into<Exit>,
+    {
+        let machine = self.machine(name).clone();
+        if machine.is_lost() {
+            return;
+        }
+        machine.count_start();
+        let (recorder, plan) = (self.run.recorder.clone(), self.run.plan.clone());
+        self.machine(name).process.start_from(place, move |handle| {
+            let env = recorder.env(&handle, &plan);
+            machine.begin(&handle, &env.points);
+            if !S::MANAGES_PROCESSES {
+                machine.excuse_injected_errors();
+            }
+            let started = SimulatorEvent::ProcessStarted { release: machine.release().into() };
+            recorder.simulator(handle.stamp(), handle.id(), handle.incarnation(), started);
+
+            let (span, machine) = (handle.span(), machine.clone());
+            let main = main(handle.clone(), env).instrument(span);
+            async move {
+                let exit: Exit = main.await.into();
+                // No supervisor excuses the error of a process that was asked to stop.
+                if handle.is_stop_requested() && machine.state.lock().may_fail { Exit::Done } else { exit }
+            }
+        });
+    }
+
+    /// Cuts the power of a process, and records what its disk has kept.
+    pub fn crash(&self, name: &str, keep: CrashKeep) {
+        let process = &self.machine(name).process;
+        let disk = process.disk();
+        let lengths = || -> BTreeMap<_, _> {
+            let length = |path: &_| disk.read(path).map(|bytes| bytes.len() as u64);
+            disk.visible_paths().into_iter().map(|path| (path.clone(), length(&path))).collect()
+        };
+        let before = lengths();
+        process.stop_supervising();
+        process.crash(keep);
+        let after = lengths();
+        let kept = after
+            .iter()
+            .filter(|(path, len)| before.get(*path) != Some(len))
+            .filter_map(|(path, len)| Some(FileLeft { path: path.clone().into(), len: (*len)? }))
+            .collect();
+        let gone = before.keys().filter(|path| !after.contains_key(*path)).map(|path| path.clone().into()).collect();
+        let back = after.keys().filter(|path| !before.contains_key(*path)).map(|path| path.clone().into()).collect();
+        self.record(process.id(), SimulatorEvent::DiskCrashed { kept, gone, back });
+    }
+
+    /// Shuts a process down. It stays down.
+    pub async fn stop(&self, name: &str) {
+        let process = &self.machine(name).process;
+        process.stop_supervising();
+        process.stop(STOP_LIMIT).await;
+    }
+
+    /// Kills a process and wipes its disk.
+    pub fn wipe(&self, name: &str) {
+        let machine = self.machine(name);
+        machine.process.stop_supervising();
+        machine.process.kill();
+        machine.process.disk().wipe();
+        machine.state.lock().wipes += 1;
+        self.record(machine.process.id(), SimulatorEvent::DiskWiped {});
+    }
+
+    /// Kills a process and wipes its disk. It never starts again.
+    pub fn lose(&self, name: &str) {
+        self.machine(name).state.lock().is_lost = true;
+        self.wipe(name);
+    }
+
+    /// Ends all faults of the network, disks and failpoints, and resumes paused processes.
+    pub fn heal(&self) {
+        self.run.sim.fabric().heal();
+        self.machines.values().for_each(|machine| machine.heal());
+    }
+
+    /// Lets no further step take effect, ends all faults, and reports `Healed`. It starts no process.
+    pub fn end_steps(&self, steps: &Steps<S>) {
+        for (position, site) in std::mem::take(&mut *self.failpoint_steps.lock()) {
+            if !self.run.recorder.has_fired(&site) {
+                self.run.recorder.step_did_nothing(position, format!("`{site}` never fired"));
+            }
+        }
+        steps.finish();
+        self.heal();
+        let operator = self.machines.get(OPERATOR).map_or(ProcessId::from_index(0), |machine| machine.process.id());
+        self.record(operator, SimulatorEvent::Healed {});
+    }
+}
