@@ -13,7 +13,7 @@ pub const LARGE_CRATES: [&str; 4] = ["harness", "installed", "node", "scenarios"
 pub const PROGRAMS: [&str; 9] = [
     // Each checker of the store reports a broken list of events, and accepts a sound one.
     "event_files",
-    // The store's scenarios find their defects, and its regressions pass.
+    // The store's scenarios find their defects.
     "runs",
     // The checkers of histories.
     "brute_force",
@@ -21,7 +21,7 @@ pub const PROGRAMS: [&str; 9] = [
     "workloads",
     // The checker of storage libraries.
     "storage",
-    // The commands of the harness, on a small system and on the store, and the files of the releases.
+    // The commands of the harness, on a small system and on the store, its regressions, and released files.
     "cli",
     "program",
     // `doctor`, and the shell of `open`.

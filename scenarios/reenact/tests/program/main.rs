@@ -11,6 +11,7 @@ mod field_values;
 mod guides;
 mod old_kernels;
 mod old_known;
+mod regressions;
 mod release_0_6;
 mod release_0_7;
 mod released;
