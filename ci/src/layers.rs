@@ -26,7 +26,7 @@ const STORE: &[&str] = &["madsim", "node", "raft", "scenarios", "sim"];
 /// The crates that simulate a machine know neither plans nor a command line.
 const NO_HARNESS: &[&str] = &["harness", "madsim", "node", "raft", "scenarios", "sim"];
 
-pub const CRATES: [Crate; 26] = [
+pub const CRATES: [Crate; 27] = [
     Crate { folder: "failpoints", name: "failpoints", may_use: &[], never: &["madsim", "tokio"] },
     Crate { folder: "sim/seeds", name: "seeds", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/disks", name: "disks", may_use: &["seeds"], never: NO_HARNESS },
@@ -100,6 +100,7 @@ pub const CRATES: [Crate; 26] = [
         may_use: &["env", "failpoints", "harness", "installed", "node", "sim"],
         never: &[],
     },
+    Crate { folder: "scenarios/raft-kv", name: "raft-kv", may_use: &["env", "failpoints", "sim"], never: &["node"] },
     Crate { folder: "scenarios/reenact", name: "reenact", may_use: &["harness", "installed", "scenarios"], never: &[] },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },
     Crate { folder: "ci/interface", name: "interface", may_use: &[], never: &["madsim"] },

@@ -84,6 +84,8 @@ fn libraries(metadata: &Value) -> impl Iterator<Item = (&str, &Value)> {
     }
     let is_library = |target: &Value| all(&target["kind"]).any(|kind| kind == "lib" || kind == "rlib");
     let packages = all(&metadata["packages"]).filter(move |package| all(&package["targets"]).any(is_library));
+    // Users copy this example, and do not depend on it.
+    let packages = packages.filter(|package| package["name"] != "raft-kv");
     packages.filter_map(|package| Some((package["name"].as_str()?, package)))
 }
 

@@ -52,7 +52,14 @@ pub fn lints(root: &Path) -> anyhow::Result<Count> {
     // This has the adapters without a library. The features of the others would take many minutes to compile.
     let mut arguments = vec!["--all-targets", "--profile", "sim"];
     // These test binaries are not part of `--all-targets`.
-    arguments.extend(["--test=systems", "--test=outside", "--test=oracle", "--test=browser", "--test=public"]);
+    arguments.extend([
+        "--test=systems",
+        "--test=outside",
+        "--test=oracle",
+        "--test=browser",
+        "--test=public",
+        "--test=sim",
+    ]);
     Ok(Count::one(clippy::is_clean(root, &arguments)?))
 }
 
