@@ -14,11 +14,19 @@ use std::{
 };
 
 /// The folders of the crates that other systems depend on.
-const CRATES: [(&str, &str); 4] =
-    [("env", "sim/env"), ("harness", "sim/harness"), ("linux", "scenarios/storage/linux"), ("sim", "sim")];
+const CRATES: [(&str, &str); 5] = [
+    ("env", "sim/env"),
+    ("failpoints", "failpoints"),
+    ("harness", "sim/harness"),
+    ("linux", "scenarios/storage/linux"),
+    ("sim", "sim"),
+];
 
 /// The address of this repository in the guide.
-const ADDRESS: &str = "{ git = \"URL\" }";
+const ADDRESS: &str = "git = \"URL\"";
+
+/// The arguments that make the binary of the test `simulate` serve as the command line.
+const AS_COMMAND_LINE: &str = "--exact --nocapture -q -- simulate reenact";
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in a folder").to_owned()
@@ -58,12 +66,14 @@ impl Outside {
         Self(tempfile::tempdir().expect("a temporary folder"), build)
     }
 
-    /// The crate that the guide describes, with another name. The tests share a folder for programs.
-    fn of_guide(name: &str, build: Build) -> Self {
+    /// A program with the dependencies and the flags that the guide of 0.7.0 describes.
+    fn released(name: &str, program: &str, build: Build) -> Self {
         let outside = Self::new(build);
-        for (path, text) in files(&guide()) {
-            outside.write(path, &text.replace("name = \"counter\"", &format!("name = {name:?}")));
-        }
+        let crates = ["env", "harness", "sim"].map(|name| format!("{name} = {{ {ADDRESS} }}\n")).concat();
+        outside
+            .write("Cargo.toml", &format!("[package]\nname = {name:?}\nedition = \"2024\"\n[dependencies]\n{crates}"));
+        outside.write(".cargo/config.toml", "[build]\nrustflags = [\"--cfg\", \"madsim\"]\n");
+        outside.write("src/main.rs", program);
         outside
     }
 
@@ -71,8 +81,8 @@ impl Outside {
     fn write(&self, path: &str, text: &str) {
         let mut text = text.to_owned();
         for (name, folder) in CRATES {
-            let local = format!("{name} = {{ path = {:?} }}", repository().join(folder));
-            text = text.replace(&format!("{name} = {ADDRESS}"), &local);
+            let local = format!("{name} = {{ path = {:?}", repository().join(folder));
+            text = text.replace(&format!("{name} = {{ {ADDRESS}"), &local);
         }
         let path = self.0.path().join(path);
         fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("the folder is writable");
@@ -97,6 +107,17 @@ impl Outside {
         "./paths"
     }
 
+    /// Returns the commands `cargo sim` and `cargo reenact` for the library `name`.
+    fn simulation(&self, name: &str) -> [String; 2] {
+        if self.1 == Build::Cargo {
+            return ["cargo sim".to_owned(), "cargo reenact".to_owned()];
+        }
+        let library = format!("lib{name}.rlib");
+        libraries::compile(self.0.path(), &["src/lib.rs", "--crate-type=lib", "--crate-name", name, "-o", &library]);
+        libraries::compile(self.0.path(), &["--test", "tests/sim.rs", "--extern", name, "-L.", "-o", "simulation"]);
+        ["./simulation".to_owned(), format!("./simulation {AS_COMMAND_LINE}")]
+    }
+
     /// Runs a line of the shell and returns its output, after a check of the exit status.
     fn shell(&self, line: &str, status: i32) -> String {
         let mut command = Command::new("sh");
@@ -118,7 +139,12 @@ impl Outside {
 }
 
 #[test]
-fn the_counter_of_the_guide_has_the_bug_that_the_guide_shows() {
+fn the_server_of_the_guide_has_the_bug_that_the_guide_shows() {
+    server(Build::Workspace);
+}
+
+#[test]
+fn the_counter_of_the_released_guide_runs_unchanged() {
     counter(Build::Workspace);
 }
 
@@ -134,9 +160,21 @@ fn the_paths_of_the_crate_linux_work_as_released() {
 
 #[test]
 #[ignore = "night: it compiles the newest dependencies"]
-fn cargo_builds_the_counter_and_the_program_for_the_first_release() {
+fn cargo_builds_the_programs_of_the_guides_and_of_the_first_release() {
+    server(Build::Cargo);
     counter(Build::Cargo);
     tickets(Build::Cargo);
+}
+
+#[test]
+#[ignore = "night: it compiles the newest dependencies"]
+fn cargo_builds_a_copy_of_the_example_for_simulation_and_for_production() {
+    let (outside, example) = (Outside::new(Build::Cargo), repository().join("scenarios/raft-kv"));
+    outside.shell(&format!("cp -r {example:?}/. ."), 0);
+    let manifest = fs::read_to_string(example.join("Cargo.toml")).expect("the example has a manifest");
+    outside.write("Cargo.toml", &manifest.replace("../..", &repository().to_string_lossy()));
+    assert!(outside.shell("cargo sim", 0).contains("2 passed"));
+    assert!(outside.shell("cargo test --test real", 0).contains("1 passed"));
 }
 
 #[test]
@@ -151,39 +189,53 @@ fn cargo_builds_a_released_adapter_that_finds_the_bugs_of_sled() {
     paths(&outside);
 }
 
+fn server(build: Build) {
+    let (outside, page) = (Outside::new(build), guide());
+    files(&page).for_each(|(path, text)| outside.write(path, text));
+    let [test, reenact] = outside.simulation("kv");
+    // With several seeds, the one that fails first depends on the speed of the workers.
+    let found = outside.shell(&format!("REENACT_SEEDS=1 {test}"), 101);
+    let shown = page.split_once("=1 cargo sim\n").and_then(|(_, rest)| rest.split_once("```")).expect("it has output").0;
+    for line in shown.lines().filter(|line| !line.contains('…')) {
+        assert!(found.contains(line), "the test does not print `{line}`:\n{found}");
+    }
+    assert_commands_work(&outside, &found, "no-order");
+    let plan = found.lines().find(|line| line.starts_with("Reproduce: ")).and_then(|line| line.rsplit(' ').next());
+    outside.shell(&format!("{reenact} shrink {} -o regressions/lost-rename.toml", plan.expect("a plan is saved")), 0);
+    outside.shell(&format!("{reenact} replay --present regressions"), 1);
+
+    let (_, program) = files(&page).find(|(path, _)| *path == "src/lib.rs").expect("the guide has a server");
+    outside.write("src/lib.rs", &program.replace("// env.disk.sync_dir", "env.disk.sync_dir"));
+    let [test, reenact] = outside.simulation("kv");
+    assert!(outside.shell(&format!("REENACT_SEEDS=1..20 {test}"), 0).contains("1 passed"));
+    outside.shell(&format!("{reenact} replay --present regressions"), 0);
+}
+
 fn counter(build: Build) {
-    let outside = Outside::of_guide("counter", build);
-    let command = outside.program();
-    let found = outside.shell(&format!("{command} run"), 1);
+    let program = include_str!("outside/counter.rs");
+    let outside = Outside::released("counter", program, build);
+    let found = outside.shell(&format!("{} run", outside.program()), 1);
     assert!(found.contains("Expected: each read returns at least the last confirmed total."), "{found}");
-    let lines = ["Reproduce: ", "Shrink: "].map(|title| {
-        let line = found.lines().find_map(|line| line.strip_prefix(title));
-        line.unwrap_or_else(|| panic!("`{title}` is missing in:\n{found}"))
-    });
-    // Each line works when it is copied.
-    for line in lines {
-        let output = outside.shell(line.trim(), 0);
-        assert!(output.contains("nothing-lost") || output.contains("Reproduce: "), "{output}");
-    }
+    assert_commands_work(&outside, &found, "nothing-lost");
 
-    let page = guide();
-    let steps = outside.shell(&format!("{command} list steps"), 0);
-    for step in steps.lines().filter(|line| line.starts_with(|first: char| first.is_ascii_lowercase())) {
-        assert!(page.contains(&format!("\n| `{step}` | ")), "the guide does not list the step `{step}`");
-    }
-
-    let (_, program) = files(&page).find(|(path, _)| *path == "src/main.rs").expect("the guide has a program");
-    let correct = program.replace("QUORUM: usize = 1", "QUORUM: usize = 2");
-    assert_ne!(program, correct);
-    outside.write("src/main.rs", &correct);
+    outside.write("src/main.rs", &program.replace("QUORUM: usize = 1", "QUORUM: usize = 2"));
+    outside.write("plan.toml", include_str!("outside/counter.toml"));
     let command = outside.program();
     outside.shell(&format!("{command} run --seeds 1..30"), 0);
     outside.shell(&format!("{command} replay plan.toml"), 0);
 }
 
+/// Checks that the commands in the report of a failure of `checker` work when they are copied.
+fn assert_commands_work(outside: &Outside, report: &str, checker: &str) {
+    for title in ["Reproduce: ", "Shrink: "] {
+        let line = report.lines().find_map(|line| line.strip_prefix(title));
+        let output = outside.shell(line.unwrap_or_else(|| panic!("`{title}` is missing in:\n{report}")).trim(), 0);
+        assert!(output.contains(checker) || output.contains("Reproduce: "), "{output}");
+    }
+}
+
 fn tickets(build: Build) {
-    let outside = Outside::of_guide("tickets", build);
-    outside.write("src/main.rs", include_str!("outside/tickets.rs"));
+    let outside = Outside::released("tickets", include_str!("outside/tickets.rs"), build);
     let run = outside.shell(&format!("{} run --seeds 1..50", outside.program()), 0);
     assert!(run.contains("50"), "{run}");
 }
@@ -192,7 +244,7 @@ fn tickets(build: Build) {
 fn adapter(build: Build) -> Outside {
     let outside = Outside::new(build);
     let package = "[package]\nname = \"adapter\"\nedition = \"2024\"\n";
-    outside.write("Cargo.toml", &format!("{package}[dependencies]\nlinux = {ADDRESS}\nsled = \"0.34\"\n"));
+    outside.write("Cargo.toml", &format!("{package}[dependencies]\nlinux = {{ {ADDRESS} }}\nsled = \"0.34\"\n"));
     outside
 }
 

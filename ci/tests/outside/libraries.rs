@@ -13,7 +13,10 @@ pub fn compile(directory: &Path, arguments: &[&str]) {
     let mut rustc = Command::new("rustc");
     rustc.args(["--edition=2024", "--cfg=madsim"]).args(arguments).current_dir(directory);
     rustc.arg("-L").arg(repository().join("target/sim/deps"));
-    for (name, file) in built().into_iter().filter(|(name, _)| manifest["dependencies"].get(name).is_some()) {
+    let of_simulations = manifest.get("target").map(|target| &target["cfg(madsim)"]["dev-dependencies"]);
+    let is_named =
+        |name: &str| of_simulations.iter().chain([&&manifest["dependencies"]]).any(|it| it.get(name).is_some());
+    for (name, file) in built().into_iter().filter(|(name, _)| is_named(name)) {
         rustc.arg(format!("--extern={name}={file}"));
     }
     let output = rustc.output().expect("rustc starts");
