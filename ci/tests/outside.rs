@@ -201,7 +201,8 @@ fn server(build: Build) {
     }
     assert_commands_work(&outside, &found, "no-order");
     let plan = found.lines().find(|line| line.starts_with("Reproduce: ")).and_then(|line| line.rsplit(' ').next());
-    outside.shell(&format!("{reenact} shrink {} -o regressions/lost-rename.toml", plan.expect("a plan is saved")), 0);
+    let plan = plan.expect("a plan is saved");
+    outside.shell(&format!("mkdir regressions && {reenact} shrink {plan} -o regressions/lost-rename.toml"), 0);
     outside.shell(&format!("{reenact} replay --present regressions"), 1);
 
     let (_, program) = files(&page).find(|(path, _)| *path == "src/lib.rs").expect("the guide has a server");
