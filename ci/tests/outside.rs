@@ -195,7 +195,8 @@ fn server(build: Build) {
     let [test, reenact] = outside.simulation("kv");
     // With several seeds, the one that fails first depends on the speed of the workers.
     let found = outside.shell(&format!("REENACT_SEEDS=1 {test}"), 101);
-    let shown = page.split_once("=1 cargo sim\n").and_then(|(_, rest)| rest.split_once("```")).expect("it has output").0;
+    let shown =
+        page.split_once("=1 cargo sim\n").and_then(|(_, rest)| rest.split_once("```")).expect("it has output").0;
     for line in shown.lines().filter(|line| !line.contains('…')) {
         assert!(found.contains(line), "the test does not print `{line}`:\n{found}");
     }
