@@ -37,6 +37,7 @@ mod channel;
 mod link;
 mod net;
 mod rule;
+mod traffic;
 
 use link::LinkCell;
 use rule::Chain;
@@ -47,6 +48,7 @@ pub use env::Delivery;
 pub use link::Link;
 pub use net::{Listener, Net};
 pub use rule::{Frame, ProcessSet, Rule, RuleAction, RuleGuard};
+pub(crate) use traffic::{Traffic, TrafficCounters};
 
 /// Everything that arrives besides frames.
 pub(crate) enum Arrival {
@@ -106,8 +108,6 @@ struct State {
     last_listeners: BTreeMap<Arc<str>, ProcessId>,
     connections: BTreeMap<u64, (Weak<Pipe>, Weak<Pipe>)>,
     next_connection: u64,
-    /// How often each process has tried to connect.
-    attempts: BTreeMap<ProcessId, u64>,
     /// Arrivals that wait until their link is no longer cut.
     blocked: Vec<Arrival>,
 }
@@ -133,7 +133,6 @@ impl FabricCell {
             last_listeners: BTreeMap::new(),
             connections: BTreeMap::new(),
             next_connection: 1,
-            attempts: BTreeMap::new(),
             blocked: Vec::new(),
         };
         let chain = Mutex::new((Chain::default(), seed.split("rules").stream()));

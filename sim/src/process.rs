@@ -31,6 +31,7 @@ use crate::{
     clock::{ClockCell, ClockControl},
     disk::{CrashKeep, DiskCell, DiskControl},
     event::{Cause, Event, ProcessEvent},
+    fabric::{Traffic, TrafficCounters},
     seed::Seed,
     simulation::Core,
 };
@@ -134,6 +135,7 @@ pub(crate) struct Incarnation {
     stop: Mutex<(bool, Vec<Waker>)>,
     node: NodeHandle,
     spawned: AtomicU32,
+    pub(crate) traffic: Arc<TrafficCounters>,
 }
 
 impl Incarnation {
@@ -149,6 +151,7 @@ pub(crate) struct Cell {
     pub(crate) seed: Seed,
     pub(crate) clock: Arc<ClockCell>,
     pub(crate) disk: Arc<DiskCell>,
+    traffic: Arc<TrafficCounters>,
     state: Mutex<State>,
     holds: holds::Holds,
 }
@@ -171,7 +174,8 @@ struct State {
 
 impl Cell {
     pub(crate) fn new(id: ProcessId, name: Arc<str>, seed: Seed, clock: Arc<ClockCell>, disk: Arc<DiskCell>) -> Self {
-        Cell { id, name, seed, clock, disk, state: Mutex::default(), holds: holds::Holds::default() }
+        let (traffic, state, holds) = Default::default();
+        Cell { id, name, seed, clock, disk, traffic, state, holds }
     }
 
     pub(crate) fn incarnation(&self) -> u32 {
@@ -275,6 +279,7 @@ impl Process {
                 stop: Mutex::default(),
                 node,
                 spawned: AtomicU32::new(0),
+                traffic: self.cell.traffic.clone(),
             });
             state.incarnation = Some(incarnation.clone());
             (main, Handle { core: self.core.clone(), cell: self.cell.clone(), incarnation })
@@ -406,6 +411,10 @@ impl Process {
     /// Controls the disk of the process.
     pub fn disk(&self) -> DiskControl {
         DiskControl { cell: self.cell.disk.clone() }
+    }
+
+    pub(crate) fn traffic(&self) -> Traffic {
+        self.cell.traffic.get()
     }
 
     /// Ends an incarnation: marks it as dead, then drops its tasks. Later calls for the same

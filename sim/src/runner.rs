@@ -14,6 +14,7 @@
 //! | [`random`] | parts of random plans |
 
 mod action;
+mod clients;
 mod expectations;
 mod faults;
 mod hooks;

@@ -378,6 +378,10 @@ impl<S: System> Checks<S> {
         self.checks.iter().map(tally).collect()
     }
 
+    pub(crate) fn reached(&self) -> u64 {
+        self.checks.iter().map(|running| running.check.reached()).fold(0, u64::wrapping_add)
+    }
+
     /// Returns the state that all checkers share.
     pub fn context(&self) -> &S::Context {
         &self.context

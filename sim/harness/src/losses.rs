@@ -36,8 +36,9 @@ const ATTEMPTS_PER_MODEL: u64 = 10;
 /// The maximum number of lost writes that an explanation lists for one power loss.
 const LISTED_WRITES_MAX: usize = 20;
 
-/// The name under which the simulator counts a sync that a fault made fail or wait.
-const SYNC_FAULT: &str = "disk-sync";
+/// The name under which the simulator counts a file's sync that a fault made fail.
+#[doc(hidden)]
+pub const FAILED_SYNC: &str = "failed-sync";
 
 /// Replaces [`NOTHING_LOST`] after such a fault. No override restores the data of a failed sync.
 const LOST_IN_SYNC: &str = "no pending write needs to be lost, but a power loss also drops the data of a failed sync";
@@ -267,7 +268,7 @@ fn describe(model: DiskModel, power_losses: &[PowerLoss], stats: &RunStats) -> V
     }
 
     if lines.is_empty() {
-        lines.push(if stats.faults_fired.contains_key(SYNC_FAULT) { LOST_IN_SYNC } else { NOTHING_LOST }.to_owned());
+        lines.push(if stats.faults_fired.contains_key(FAILED_SYNC) { LOST_IN_SYNC } else { NOTHING_LOST }.to_owned());
     }
     lines.push(format!("the safest disk model that reproduces the failure: {model}"));
     lines

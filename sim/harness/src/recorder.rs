@@ -449,6 +449,12 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().checks.tallies()
     }
 
+    /// Returns how often all checkers together have tested their properties.
+    #[doc(hidden)]
+    pub fn reached(&self) -> u64 {
+        self.inner.lock().checks.reached()
+    }
+
     /// Returns whether a violation was reported so far.
     pub fn has_violation(&self) -> bool {
         let inner = self.inner.lock();

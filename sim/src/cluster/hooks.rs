@@ -170,7 +170,13 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
     fn converge(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async {
             match self.cluster.registers {
-                Some(_) => self.await_final_operations().await,
+                Some(_) => {
+                    self.await_final_operations().await;
+                    let own = self.suspended_clients();
+                    if !own.is_empty() && !self.runner.run.recorder.has_violation() {
+                        progress::require_answers(&self.runner, own).await?;
+                    }
+                }
                 None => progress::converge(&self.runner, self.has_all_checks).await?,
             }
             self.await_goals().await

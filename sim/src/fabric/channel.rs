@@ -192,6 +192,7 @@ impl Sender {
         if !self.out.from.is_alive() {
             return Err(Broken::Reset);
         }
+        self.out.from.traffic.count_request();
         match self.core.fabric.rewrite(&self.out, &frame) {
             Some(frames) => frames.into_iter().try_for_each(|frame| self.send_as_it_is(frame)),
             None => self.send_as_it_is(frame),
@@ -228,6 +229,7 @@ impl Sender {
             if state.queued_bytes < WINDOW_BYTES {
                 return Poll::Ready(Ok(()));
             }
+            self.out.from.traffic.count_wait();
             if !state.writers.iter().any(|waker| waker.will_wake(context.waker())) {
                 state.writers.push(context.waker().clone());
             }
@@ -280,6 +282,7 @@ impl Receiver {
         }
         let mut state = self.input.state.lock();
         if let Some(frame) = state.inbox.pop_front() {
+            self.input.to.traffic.count_answer();
             let was_full = state.queued_bytes >= WINDOW_BYTES;
             state.queued_bytes -= frame.len();
             if was_full && state.queued_bytes < WINDOW_BYTES {
@@ -289,6 +292,7 @@ impl Receiver {
             }
             return Poll::Ready(Ok(frame));
         }
+        self.input.to.traffic.count_wait();
         if let Some(broken) = state.recv_end {
             return Poll::Ready(Err(broken));
         }

@@ -9,12 +9,8 @@ use std::{
 
 use spin::Mutex;
 
-use super::{Arrival, Attempt, Backlog, Broken, Connection, Delivery, Listening, Pipe};
-use crate::{
-    event_queue::QueuedEvent,
-    process::{Incarnation, ProcessId},
-    simulation::Core,
-};
+use super::{Arrival, Attempt, Backlog, Broken, Connection, Delivery, Listening};
+use crate::{event_queue::QueuedEvent, process::Incarnation, simulation::Core};
 
 /// The network as a process sees it.
 #[derive(Clone)]
@@ -52,7 +48,6 @@ impl Net {
             let mut state = self.core.fabric.state.lock();
             let connection = state.next_connection;
             state.next_connection += 1;
-            *state.attempts.entry(self.incarnation.process).or_default() += 1;
             Arc::new(Attempt {
                 connection,
                 from: self.incarnation.clone(),
@@ -66,27 +61,8 @@ impl Net {
         self.core
             .queue
             .push(self.core.queue.now_ns() + delay_ns, QueuedEvent::Arrival(Arrival::Request(attempt.clone())));
-        Answered { attempt }.await
-    }
-}
-
-/// The connections of one process.
-#[derive(PartialEq, Eq)]
-pub(crate) struct ConnectionCount {
-    pub(crate) open: usize,
-    attempted: u64,
-}
-
-impl Core {
-    pub(crate) fn connection_count(&self, process: ProcessId) -> ConnectionCount {
-        let state = self.fabric.state.lock();
-        let (attempted, mut connections) =
-            (state.attempts.get(&process).copied().unwrap_or(0), state.open_connections());
-        drop(state);
-        connections.retain(|(there, back)| {
-            [there.from.process, back.from.process].contains(&process) && !Pipe::has_ended(there, back)
-        });
-        ConnectionCount { open: connections.len(), attempted }
+        self.incarnation.traffic.count_request();
+        Answered { attempt }.await.inspect_err(|_| self.incarnation.traffic.count_wait())
     }
 }
 

@@ -25,8 +25,8 @@ use crate::{
 /// Records the events of a simulated run.
 pub struct Recorder<S: System> {
     events: Arc<EventRecorder<S>>,
-    /// The number of facts of each process that the recorded events can name.
-    fact_counts: Vec<AtomicU64>,
+    /// The facts of each process that the recorded events can name.
+    fact_counts: Vec<FactCounts>,
     /// Whether the run reports the starts of processes itself, with their releases.
     pub(crate) reports_starts: AtomicBool,
     /// Whether the trace keeps the contents of facts, for printing.
@@ -36,12 +36,19 @@ pub struct Recorder<S: System> {
     costs: Counts,
 }
 
+#[derive(Default)]
+struct FactCounts {
+    all: AtomicU64,
+    /// The facts on which a checker tested its property. A system that manages its processes does not count them.
+    checked: AtomicU64,
+}
+
 impl<S: System> Recorder<S> {
     /// Connects a recorder for a run with this number of processes. `detailed` makes the trace keep
     /// the contents of facts.
     pub fn new(events: Arc<EventRecorder<S>>, processes: usize, detailed: bool) -> Arc<Self> {
         let wants_messages = events.wants_messages();
-        let fact_counts = (0..processes).map(|_| AtomicU64::new(0)).collect();
+        let fact_counts = (0..processes).map(|_| FactCounts::default()).collect();
         let reports_starts = AtomicBool::new(S::MANAGES_PROCESSES);
         Arc::new(Self { events, fact_counts, reports_starts, detailed, wants_messages, costs: Counts::default() })
     }
@@ -70,15 +77,22 @@ impl<S: System> Recorder<S> {
         };
         // The facts of a dead incarnation have no stamp.
         if let Some(at) = handle.record_with(event) {
-            if let Some(count) = self.fact_counts.get(handle.id().number() as usize) {
-                count.store(count.load(Relaxed) + 1, Relaxed);
-            }
+            let reached = || if S::MANAGES_PROCESSES { 0 } else { self.events.reached() };
+            let reached_before = reached();
             self.events.record(node_id(handle.id()), handle.incarnation(), stamp(at), Body::Node(fact));
+            if let Some(FactCounts { all, checked }) = self.fact_counts.get(handle.id().number() as usize) {
+                all.store(all.load(Relaxed) + 1, Relaxed);
+                checked.store(checked.load(Relaxed) + u64::from(reached() != reached_before), Relaxed);
+            }
         }
     }
 
     pub(crate) fn fact_count(&self, process: ProcessId) -> u64 {
-        self.fact_counts[process.number() as usize].load(Relaxed)
+        self.fact_counts[process.number() as usize].all.load(Relaxed)
+    }
+
+    pub(crate) fn checked_fact_count(&self, process: ProcessId) -> u64 {
+        self.fact_counts[process.number() as usize].checked.load(Relaxed)
     }
 
     /// Records an event that a client reports. `name` and `digest` identify it in the trace.
@@ -136,6 +150,9 @@ impl<S: System> Observer for Recorder<S> {
         }
         if let Some(fault) = translate::fault(step) {
             self.fault(fault);
+        }
+        if translate::is_failed_sync(step) {
+            self.fault(harness::losses::FAILED_SYNC);
         }
         if let Some(event) = translate::event(step, !self.reports_starts.load(Relaxed)) {
             assert!(

@@ -48,6 +48,11 @@ pub(super) fn fault(step: &TraceStep) -> Option<&'static str> {
     }
 }
 
+/// Whether a fault made a file's sync fail in this step. A power loss drops the data of that sync.
+pub(super) fn is_failed_sync(step: &TraceStep) -> bool {
+    matches!(&step.event, Event::Disk(disk) if disk.op == DiskOp::Sync && disk.faulted && disk.errno != 0)
+}
+
 /// The event that checkers see. `starts` says whether the starts of processes are events.
 pub(super) fn event(step: &TraceStep, starts: bool) -> Option<SimulatorEvent> {
     match &step.event {

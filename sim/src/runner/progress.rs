@@ -1,8 +1,9 @@
 //! Requires progress after the faults end. Otherwise a server that never replies would pass.
 //!
-//! Progress means that a checker tests its property again. A sound system may stop making progress, for example if its
-//! checker counts only restarts. So a run without progress fails only if its plan sets `run.recovers-within`, which
-//! generators do if the recording run made progress until its end. Otherwise it has no verdict.
+//! Progress means that a checker tests its property again, and that waiting clients get an answer. A sound system may
+//! stop making progress, for example if its checker counts only restarts. So a run without progress fails only if its
+//! plan sets `run.recovers-within`, which generators do if the recording run made progress until its end. Otherwise it
+//! has no verdict.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -16,7 +17,7 @@ use harness::{
     verdict::Class,
 };
 
-use super::{Runner, knobs};
+use super::{Runner, clients::Clients, knobs};
 use crate::{disk::DiskConfig, fabric::Link};
 
 /// The name that reports show in place of a checker.
@@ -95,7 +96,7 @@ impl<'a, S: System> Progress<'a, S> {
     fn count(&self) -> u64 {
         let recorder = &self.runner.run.recorder;
         let facts = self.reporters.iter().map(|name| recorder.fact_count(self.runner.id(name)));
-        recorder.tallies().iter().map(|tally| tally.reached).chain(facts).fold(0, u64::wrapping_add)
+        facts.fold(recorder.reached(), u64::wrapping_add)
     }
 }
 
@@ -110,8 +111,8 @@ pub(crate) async fn settle<S: System>(runner: &Runner<S>) -> Result<(), String> 
 /// Checks for progress after the faults have ended. `has_all_checks` is false if the user has disabled a checker.
 pub(crate) async fn converge<S: System>(runner: &Runner<S>, has_all_checks: bool) -> Result<(), Failure> {
     runner.restore_speed();
-    let (progress, clients) = (Progress::new(runner, has_all_checks), runner.clients());
-    let at_healing = progress.count();
+    let (progress, clients) = (Progress::new(runner, has_all_checks), Clients::new(runner, runner.clients()));
+    let (count_at_healing, clients_at_healing) = (progress.count(), clients.still_running());
     // Both ends of a forgotten connection must notice it before the checkers finish.
     let forgets = runner.run.plan.steps.iter().any(|step| step.action.kind() == "forget");
     runner.run.sim.sleep(if forgets { SILENCE_MAX + QUIET } else { QUIET }).await;
@@ -120,23 +121,43 @@ pub(crate) async fn converge<S: System>(runner: &Runner<S>, has_all_checks: bool
     if runner.run.recorder.tallies().is_empty() {
         return Ok(());
     }
+    let before = progress.count();
+    let has_progressed = || progress.count() != if clients.have_returned() { count_at_healing } else { before };
+    require(runner, &clients, &clients_at_healing, has_progressed).await
+}
 
+/// Checks that these clients get answers again, after other clients have already shown progress.
+pub(crate) async fn require_answers<S: System>(runner: &Runner<S>, names: Vec<String>) -> Result<(), Failure> {
+    let clients = Clients::new(runner, names);
+    require(runner, &clients, &clients.still_running(), || true).await
+}
+
+async fn require<S: System>(
+    runner: &Runner<S>,
+    clients: &Clients<'_, S>,
+    at_healing: &Clients<'_, S>,
+    has_progressed: impl Fn() -> bool,
+) -> Result<(), Failure> {
     let required_within = Some(knobs::get(&runner.run.plan, knobs::RECOVERS_WITHIN)).filter(|it| *it > Nanos::ZERO);
     let limit = required_within.unwrap_or(RECOVERY_LIMIT);
-    let have_returned = || !clients.is_empty() && clients.iter().all(|it| !runner.machine(it).process.is_running());
-    let traffic = || clients.iter().map(|name| runner.run.sim.core.connection_count(runner.id(name))).collect();
-    let (before, had_returned, traffic_before): (_, _, Vec<_>) = (progress.count(), have_returned(), traffic());
-    runner.wait_until(runner.allow_for_faults(limit), || have_returned() || progress.count() != before).await;
-    // Clients that have no connection, and never try to get one, have finished as well.
-    let are_idle = !clients.is_empty() && traffic() == traffic_before && traffic_before.iter().all(|it| it.open == 0);
-    if had_returned || are_idle || progress.count() != if have_returned() { at_healing } else { before } {
+    let (running, had_returned) = (clients.still_running(), clients.have_returned());
+    let is_working = || clients.have_returned() || (has_progressed() && running.are_answered());
+    runner.wait_until(runner.allow_for_faults(limit), is_working).await;
+
+    let has_finished = had_returned || running.are_idle();
+    if has_finished && clients.were_never_answered() {
+        return Err(runner.unarmed(CHECK, "the clients finished without any answer".to_owned()));
+    }
+    let watched = if clients.have_returned() { at_healing } else { &running };
+    if has_finished || (has_progressed() && !watched.lack_answers()) {
         runner.run.recorder.with_targets(|recording| recording.makes_progress = true);
         return Ok(());
     }
 
-    let missing = format!("no checker saw progress within {limit} after all faults ended");
+    let missing = if has_progressed() { "no client got an answer" } else { "no checker saw progress" };
+    let missing = format!("{missing} within {limit} after all faults ended");
     match required_within {
-        _ if have_returned() => {
+        _ if clients.have_returned() => {
             Err(runner.unarmed(CHECK, "the clients returned without any progress after the faults".to_owned()))
         }
         Some(_) => {
@@ -146,7 +167,7 @@ pub(crate) async fn converge<S: System>(runner: &Runner<S>, has_all_checks: bool
             Ok(())
         }
         // Without a client, no request waits for an answer.
-        None if clients.is_empty() => Ok(()),
+        None if runner.clients().is_empty() => Ok(()),
         None => {
             let remedy = "if the system works, count its answers in a checker, or let the clients return";
             Err(Failure { class: Class::Inconclusive, ..runner.unarmed(CHECK, format!("{missing}; {remedy}")) })

@@ -2,6 +2,10 @@
 
 #![expect(clippy::disallowed_methods, reason = "the tests write plans, and run the commands that a report prints")]
 
+#[path = "declared/clients.rs"]
+mod clients;
+#[path = "declared/replicas.rs"]
+mod replicas;
 #[path = "declared/server.rs"]
 mod server;
 
@@ -10,7 +14,7 @@ use std::{fs, panic::catch_unwind, process::Command, time::Duration};
 use harness::plan::{Nanos, Node};
 use server::{Fact, ask, defect, serve, site};
 use sim::{
-    cluster::{Cluster, Script, Tolerate, check},
+    cluster::{Cluster, Event, Script, Tolerate, check},
     runner::{Action, DiskFault},
 };
 
@@ -197,15 +201,28 @@ fn a_kept_plan_fails_the_test() {
     assert!(message.contains("wipe.toml") && message.contains("linearizable/no-order"), "{message}");
 }
 
+#[tokio::test]
+async fn two_simulations_run_beside_an_ordinary_runtime() {
+    let sleeper = tokio::spawn(tokio::time::sleep(Duration::from_millis(1)));
+    plain().test_command("run --seeds 1..3", 0, "3 runs");
+    plain().test_command("run --seeds 1..40 --fail-fast --jobs 1 --defect no-sync", 1, "no-order");
+    sleeper.await.expect("the runtime works");
+}
+
 #[test]
-fn two_simulations_run_beside_an_ordinary_runtime() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-    runtime.block_on(async {
-        let sleeper = tokio::spawn(tokio::time::sleep(Duration::from_millis(1)));
-        plain().test_command("run --seeds 1..3", 0, "3 runs");
-        plain().test_command("run --seeds 1..40 --fail-fast --jobs 1 --defect no-sync", 1, "no-order");
-        sleeper.await.expect("the runtime works");
-    });
+fn only_a_failed_sync_is_named_in_the_explanation_of_a_power_loss() {
+    let directory = tempfile::tempdir().expect("a temporary folder");
+    for (kind, line) in [("stall", "killing the processes is enough"), ("sync-eio", "the data of a failed sync")] {
+        let fault = format!("{{ at = '1s', do = 'disk-fault', node = 'server', kind = '{kind}', count = 1 }}");
+        let steps = format!("steps = [{fault}, {{ at = '5s', do = 'power-loss', node = 'server' }}]");
+        let keys = "reenact = 1\nscenario = 'hand-written'\nseed = '1'";
+        let path = directory.path().join(format!("{kind}.toml"));
+        fs::write(&path, format!("{keys}\n{steps}\n")).expect("the folder is writable");
+        let is_late_start =
+            |event: &Event<Fact>| event.time > 4 * SECOND && event.fact.is_some_and(|it| it.name() == "started");
+        let cluster = plain().invariant("starts-early", || (), move |(), event| check!(!is_late_start(&event)));
+        cluster.test_command(&format!("replay --smallest-loss {}", path.display()), 1, line);
+    }
 }
 
 #[test]

@@ -1,0 +1,145 @@
+//! Tests the check for progress with a user's own clients, beside an invariant that heartbeats keep busy.
+
+use std::{future::pending, io, time::Duration};
+
+use env::{Bytes, Connection, Delivery, Env};
+use sim::cluster::{Cluster, check};
+
+use super::SECOND;
+
+const PAUSE: Duration = Duration::from_millis(100);
+
+env::facts! {
+    /// The server runs.
+    Beat "beat" {},
+    /// The client got a useful answer.
+    Answered "answered" {},
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Server {
+    Sound,
+    NeverReplies,
+    SilentAfterRestart,
+    RefusesAfterRestart,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Client {
+    Retries,
+    RetriesWithoutFacts,
+    HasNoTimeout,
+    Returns,
+    /// It finishes, but keeps reading from its connection.
+    KeepsReading,
+    /// It gives up on its last request, and keeps that connection.
+    KeepsConnection,
+    NeverReads,
+}
+
+async fn server(env: Env<Fact>, behaviour: Server) -> io::Result<()> {
+    let is_restart = env.disk.stat("started").await?.is_some();
+    env.disk.create_dir("started").await?;
+    env.disk.sync_dir("").await?;
+    let reply = match behaviour {
+        Server::NeverReplies => None,
+        Server::SilentAfterRestart if is_restart => None,
+        Server::RefusesAfterRestart if is_restart => Some("no"),
+        _ => Some("yes"),
+    };
+    let (mut listener, spawner) = (env.net.listen("server").await?, env.clone());
+    env.spawn("accept", async move {
+        while let Ok(mut connection) = listener.accept().await {
+            spawner.spawn("answer", async move {
+                while let Ok(request) = connection.receiver.recv().await {
+                    let _ = reply.filter(|_| request != "ignore").map(|reply| connection.sender.send(reply.into()));
+                }
+            });
+        }
+    });
+    loop {
+        env.emit(Fact::Beat {});
+        env.sleep(PAUSE).await;
+    }
+}
+
+async fn send(env: &Env<Fact>, request: &'static str) -> io::Result<Connection> {
+    let connection = env.net.connect("server", Delivery::Ordered).await?;
+    connection.sender.send(request.into()).map(|()| connection)
+}
+
+async fn ask(env: &Env<Fact>) -> io::Result<Bytes> {
+    send(env, "ask").await?.receiver.recv().await
+}
+
+async fn client(env: Env<Fact>, behaviour: Client) -> io::Result<()> {
+    let finishes = [Client::Returns, Client::KeepsReading, Client::KeepsConnection].contains(&behaviour);
+    for _ in 0..if finishes { 3 } else { u64::MAX } {
+        env.sleep(PAUSE).await;
+        let answer = match behaviour {
+            Client::NeverReads => send(&env, "ask").await.ok().map(|_| Ok("yes".into())),
+            Client::HasNoTimeout => Some(ask(&env).await),
+            _ => env.timeout(PAUSE, ask(&env)).await,
+        };
+        let has_facts = ![Client::RetriesWithoutFacts, Client::HasNoTimeout].contains(&behaviour);
+        if has_facts && matches!(answer, Some(Ok(answer)) if answer == "yes") {
+            env.emit(Fact::Answered {});
+        }
+    }
+    if behaviour == Client::KeepsReading {
+        let mut connection = send(&env, "ask").await?;
+        while connection.receiver.recv().await.is_ok() {}
+    } else if behaviour == Client::KeepsConnection {
+        let mut connection = send(&env, "ignore").await?;
+        env.timeout(PAUSE, connection.receiver.recv()).await;
+        pending::<()>().await;
+    }
+    Ok(())
+}
+
+fn cluster(on_server: Server, on_client: Client) -> Cluster<Fact> {
+    Cluster::new()
+        .node("server", move |env, _| server(env, on_server))
+        .clients("user", 1, move |env, _| client(env, on_client))
+        .recovers_within(5 * SECOND)
+        .invariant("any", || (), |(), event| event.fact.and(check!(true)))
+        .scenario("loss", |plan| _ = plan.wait(SECOND).power_loss("server", PAUSE))
+        .scenario("pause", |plan| _ = plan.wait(SECOND).pause("server", PAUSE))
+}
+
+#[test]
+fn heartbeats_do_not_hide_a_server_that_stops_answering() {
+    for (server, client) in [
+        (Server::SilentAfterRestart, Client::Retries),
+        (Server::SilentAfterRestart, Client::RetriesWithoutFacts),
+        (Server::SilentAfterRestart, Client::HasNoTimeout),
+        (Server::RefusesAfterRestart, Client::Retries),
+        (Server::NeverReplies, Client::Retries),
+    ] {
+        cluster(server, client).test_command("run loss --seed 1", 1, "no client got an answer");
+    }
+    cluster(Server::NeverReplies, Client::Returns).test_command("run loss --seed 1", 3, "without any answer");
+}
+
+#[test]
+fn a_sound_server_passes_with_any_client() {
+    use Client::*;
+    for client in [Retries, RetriesWithoutFacts, HasNoTimeout, Returns, KeepsReading, KeepsConnection, NeverReads] {
+        cluster(Server::Sound, client).test_command("run loss pause --seeds 1..2", 0, "4 runs");
+    }
+}
+
+#[test]
+fn own_clients_need_answers_beside_those_of_linearizable() {
+    let with = |server| {
+        // These clients need no server, because each has a key of its own in memory.
+        cluster(server, Client::Retries).keys(1).linearizable(
+            1,
+            |_, _| None,
+            |value, _| Box::pin(async { io::Result::Ok(*value) }),
+            |value, _, new| Box::pin(async move { Ok(_ = value.replace(new)) }),
+        )
+    };
+    with(Server::Sound).test_command("run loss --seed 1", 0, "1 run");
+    with(Server::SilentAfterRestart).test_command("run loss --seed 1", 1, "no client got an answer");
+}
