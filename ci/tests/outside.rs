@@ -168,6 +168,22 @@ fn cargo_builds_the_programs_of_the_guides_and_of_the_first_release() {
 
 #[test]
 #[ignore = "night: it compiles the newest dependencies"]
+fn cargo_builds_the_tokio_service_of_the_guide() {
+    let (outside, first) = (Outside::new(Build::Cargo), guide());
+    let page = fs::read_to_string(repository().join("docs/tokio.md")).expect("the repository has this page");
+    let aliases = files(&first).filter(|(path, _)| path.starts_with(".cargo"));
+    aliases.chain(files(&page)).for_each(|(path, text)| outside.write(path, text));
+    let command = "cargo reenact run --seeds 1..50";
+    assert_shows(&page, command, &outside.shell(command, 0));
+    outside.shell("cargo reenact determinism --seeds 1..20 && cargo check", 0);
+
+    let (_, program) = files(&page).find(|(path, _)| *path == "src/lib.rs").expect("the page has a server");
+    outside.write("src/lib.rs", &program.replace("        disk.sync_dir(\"\").await?;\n", ""));
+    assert!(outside.shell("cargo sim", 101).contains("linearizable/no-order"));
+}
+
+#[test]
+#[ignore = "night: it compiles the newest dependencies"]
 fn cargo_builds_a_copy_of_the_example_for_simulation_and_for_production() {
     let (outside, example) = (Outside::new(Build::Cargo), repository().join("scenarios/raft-kv"));
     outside.shell(&format!("cp -r {example:?}/. ."), 0);
@@ -195,11 +211,7 @@ fn server(build: Build) {
     let [test, reenact] = outside.simulation("kv");
     // With several seeds, the one that fails first depends on the speed of the workers.
     let found = outside.shell(&format!("REENACT_SEEDS=1 {test}"), 101);
-    let shown =
-        page.split_once("=1 cargo sim\n").and_then(|(_, rest)| rest.split_once("```")).expect("it has output").0;
-    for line in shown.lines().filter(|line| !line.contains('…')) {
-        assert!(found.contains(line), "the test does not print `{line}`:\n{found}");
-    }
+    assert_shows(&page, "REENACT_SEEDS=1 cargo sim", &found);
     assert_commands_work(&outside, &found, "no-order");
     let plan = found.lines().find(|line| line.starts_with("Reproduce: ")).and_then(|line| line.rsplit(' ').next());
     let plan = plan.expect("a plan is saved");
@@ -225,6 +237,14 @@ fn counter(build: Build) {
     let command = outside.program();
     outside.shell(&format!("{command} run --seeds 1..30"), 0);
     outside.shell(&format!("{command} replay plan.toml"), 0);
+}
+
+/// Checks that a command has printed the lines that a page shows for it.
+fn assert_shows(page: &str, command: &str, output: &str) {
+    let (_, rest) = page.split_once(&format!("$ {command}\n")).expect("the page has the command");
+    for line in rest.lines().take_while(|line| *line != "```").filter(|line| !line.contains('…')) {
+        assert!(output.contains(line), "`{command}` does not print `{line}`:\n{output}");
+    }
 }
 
 /// Checks that the commands in the report of a failure of `checker` work when they are copied.

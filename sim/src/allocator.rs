@@ -4,6 +4,8 @@
 //! size, and reuses them. All blocks come from the system allocator and return to it after the run, so any thread may
 //! free any block.
 //!
+//! In a worker, the blocks of processes come from their own [heap] instead, without the detour through `malloc`.
+//!
 //! A committed write makes about 150 allocations, mostly for messages, frames and records that pass between tasks. With
 //! the free lists, these take a twentieth of its instructions, so object pools in the store would gain little.
 //!
@@ -16,6 +18,8 @@ use std::{
     cell::Cell,
     ptr,
 };
+
+use crate::heap;
 
 /// The alignment of small blocks, and the difference between two of their sizes.
 const STEP: usize = 16;
@@ -67,27 +71,33 @@ fn pop(class: usize) -> Option<*mut u8> {
     })
 }
 
+// These functions are not `#[inline]`, because a program's own crate may be optimised less than this one.
 // SAFETY: each small block has the layout of its class for `System`, and either one owner or one place in one list.
 unsafe impl GlobalAlloc for Allocator {
-    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if let Some(block) = heap::allocate(layout.size(), layout.align().max(STEP)) {
+            return block.cast();
+        }
         let class = class_of(layout.size(), layout.align());
         // SAFETY: neither layout is empty.
         class.and_then(pop).unwrap_or_else(|| unsafe { System.alloc(class.map_or(layout, layout_of)) })
     }
 
-    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let class = class_of(layout.size(), layout.align());
         // SAFETY: neither layout is empty, and a block of the class has at least this size.
         unsafe {
-            let reused = class.and_then(pop).inspect(|block| block.write_bytes(0, layout.size()));
+            let reused = heap::allocate(layout.size(), layout.align().max(STEP)).map(<*mut _>::cast);
+            let reused = reused.or_else(|| class.and_then(pop)).inspect(|block| block.write_bytes(0, layout.size()));
             reused.unwrap_or_else(|| System.alloc_zeroed(class.map_or(layout, layout_of)))
         }
     }
 
-    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        if heap::contains(block.cast()) {
+            // SAFETY: the caller gives up the block.
+            return unsafe { heap::release(block.cast()) };
+        }
         // SAFETY: the caller gives up the block. A small one has the size and the alignment for an address.
         LISTS.with(|lists| unsafe {
             match class_of(layout.size(), layout.align()) {
@@ -102,7 +112,7 @@ unsafe impl GlobalAlloc for Allocator {
         unsafe {
             match (class_of(layout.size(), layout.align()), class_of(size, layout.align())) {
                 (None, None) => System.realloc(block, layout, size),
-                (old, new) if old == new => block,
+                (old, new) if old == new && !heap::contains(block.cast()) => block,
                 _ => {
                     let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
                     if !moved.is_null() {

@@ -6,29 +6,51 @@ use std::backtrace::Backtrace;
 /// Crates whose functions only pass a call on. `__rustc` begins panics.
 const PASSING_ON: [&str; 6] = ["std", "core", "alloc", "__rustc", "madsim", "sim"];
 
+/// Crates whose functions wrap a task.
+const RUNTIMES: [&str; 6] = ["async_task", "env", "futures_util", "harness", "tokio", "tracing"];
+
 /// The function with its line, or without it if the program has no debug information. Empty if the
 /// program has no names of functions.
 pub(crate) fn caller(trace: &Backtrace) -> String {
     caller_in(&trace.to_string())
 }
 
-/// Reads the text of a backtrace. A frame has a number and a name, and then a line with its place.
+/// The outermost function of the polled task that is not part of a runtime. It is empty if that was inlined.
+pub(crate) fn task_function(trace: &Backtrace) -> String {
+    let text = trace.to_string();
+    let in_task = frames(&text).take_while(|frame| !frame.name.starts_with("madsim::sim::task::Executor"));
+    let own = in_task.filter(|frame| !PASSING_ON.contains(&frame.library) && !RUNTIMES.contains(&frame.library));
+    own.last().map(|frame| frame.name.replace("::{{closure}}", "")).unwrap_or_default()
+}
+
+struct Frame<'a> {
+    library: &'a str,
+    name: &'a str,
+    place: Option<&'a str>,
+}
+
 fn caller_in(trace: &str) -> String {
+    let Some(Frame { name, place, .. }) = frames(trace).find(|frame| !PASSING_ON.contains(&frame.library)) else {
+        return String::new();
+    };
+    let name = name.replace("::{{closure}}", "");
+    place.map_or_else(|| name.clone(), |place| format!("{name} {place}"))
+}
+
+/// Reads the text of a backtrace. A frame has a number and a name, and then a line with its place.
+fn frames(trace: &str) -> impl Iterator<Item = Frame<'_>> {
     let mut lines = trace.lines().map(str::trim).peekable();
-    while let Some(line) = lines.next() {
-        let Some((_, name)) = line.split_once(": ").filter(|(number, _)| number.parse::<u32>().is_ok()) else {
-            continue;
-        };
-        let place = lines.next_if(|line| line.starts_with("at "));
-        // The functions of libc have no crate.
-        let Some((first, _)) = name.trim_start_matches(['<', '&']).split_once("::") else { continue };
-        if PASSING_ON.contains(&first) {
-            continue;
+    std::iter::from_fn(move || {
+        loop {
+            let numbered = lines.next()?.split_once(": ").filter(|(number, _)| number.parse::<u32>().is_ok());
+            let Some((_, name)) = numbered else { continue };
+            let place = lines.next_if(|line| line.starts_with("at "));
+            // The functions of libc have no crate.
+            if let Some((library, _)) = name.trim_start_matches(['<', '&']).split_once("::") {
+                return Some(Frame { library, name, place });
+            }
         }
-        let name = name.replace("::{{closure}}", "");
-        return place.map_or_else(|| name.clone(), |place| format!("{name} {place}"));
-    }
-    String::new()
+    })
 }
 
 #[cfg(test)]

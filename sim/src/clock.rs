@@ -13,6 +13,8 @@
 //!
 //! Not modelled: leap seconds, time zones, a coarse resolution.
 
+pub(crate) mod std_time;
+
 use std::{
     collections::BTreeMap,
     future::Future,
@@ -55,6 +57,9 @@ impl Segment {
         // Most clocks have no drift, and a 128-bit division is slow.
         if self.drift_ppm == 0 {
             return elapsed;
+        }
+        if let Some(product) = elapsed.checked_mul((1_000_000 + i64::from(self.drift_ppm)) as u64) {
+            return product / 1_000_000;
         }
         (i128::from(elapsed) * (MILLION + i128::from(self.drift_ppm)) / MILLION) as u64
     }
@@ -202,6 +207,7 @@ impl ClockCell {
             state.map.push(segment);
             state.queued = None;
             self.queue_first_timer(&mut state);
+            std_time::change(self.process, state.map.segments[0], segment);
             segment
         };
         core.step(self.process, core.incarnation_of(self.process), Event::Clock(ClockEvent { change, segment }));

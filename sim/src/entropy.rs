@@ -10,6 +10,7 @@
 //! * **Files, sockets, threads.** `open`, `socket`, `pthread_create` and others fail with EPERM. A
 //!   simulation that used them would depend on the host. [`WorldOutcome::refused_calls`] lists the
 //!   calls. Rust's backtraces may still read the program and its debug information.
+//! * **The process.** `getpid` returns a constant for each simulated process, and `exit` fails the run.
 //!
 //! Replacing a libc function requires `unsafe` code.
 //!
@@ -31,14 +32,12 @@ use std::{
 
 use libc::{DIR, FILE, c_char, c_int, c_long, c_uint, c_void, clockid_t, mode_t, pthread_attr_t, pthread_t, timespec};
 
-use crate::{caller::caller, process::ProcessId};
+use crate::{caller::caller, process::ProcessId, task, world::watched};
 
 thread_local! {
     /// Whether this thread runs a simulation.
     static IN_SIMULATION: Cell<bool> = const { Cell::new(false) };
     static REFUSED: RefCell<Vec<(RefusedCall, Backtrace)>> = const { RefCell::new(Vec::new()) };
-    /// The process that runs on this thread.
-    static PROCESS: Cell<ProcessId> = const { Cell::new(ProcessId::SIMULATOR) };
 }
 
 /// Whether `syscall` answers `SYS_getrandom`. There is one `syscall` per operating-system process.
@@ -94,20 +93,26 @@ pub(crate) fn leave_simulation() -> Vec<RefusedCall> {
     calls.map(|(call, trace)| RefusedCall { caller: caller(&trace), ..call }).collect()
 }
 
-/// Notes which process runs on this thread from now on.
-#[inline]
-pub(crate) fn enter_process(process: ProcessId) {
-    PROCESS.set(process);
-}
-
 const FILES: &str = "use the disk of its `Env`";
-const SOCKETS: &str = "use the network of its `Env`";
-const THREADS: &str = "start tasks with `Env::spawn`";
-const SLEEPS: &str = "use `Env::sleep`";
+const SOCKETS: &str = "use the network of its `Env`, or the sockets of madsim-tokio, which needs no runtime";
+const THREADS: &str = "start tasks with `Env::spawn`, or with `spawn` of madsim-tokio";
+const SLEEPS: &str = "use `Env::sleep`, or `time::sleep` of madsim-tokio";
+const MADSIM_FILES: &str = "use the disk of its `Env`, because madsim's files do not survive a restart";
+
+/// Files from which programs learn the number of CPUs. A simulation lacks them, and so has one CPU.
+const CPU_FILES: [&[u8]; 5] =
+    [b"/proc/self/cgroup", b"/proc/self/mountinfo", b"/proc/cpuinfo", b"/sys/fs/cgroup", b"/sys/devices/system/cpu"];
+
+/// The PID of the first process. It is above Linux's limit, so no signal for it can reach a real process.
+const FIRST_PID: c_int = 5_000_000;
 
 /// Whether the calling thread runs a simulation, so that `call` must fail. Keeps the call for the
 /// outcome.
 fn refuses(call: &str, path: Option<&CStr>, advice: &'static str) -> bool {
+    if IN_SIMULATION.get() && path.is_some_and(|path| CPU_FILES.iter().any(|it| path.to_bytes().starts_with(it))) {
+        set_errno(libc::ENOENT);
+        return true;
+    }
     if !IN_SIMULATION.get() || path.is_some_and(|path| is_for_backtraces(path.to_bytes())) {
         return false;
     }
@@ -117,7 +122,8 @@ fn refuses(call: &str, path: Option<&CStr>, advice: &'static str) -> bool {
         if calls.len() < REFUSED_CALLS_MAX {
             let path = path.map(|path| format!("{:?}", path.to_string_lossy()));
             let call = format!("{call}({})", path.unwrap_or_default());
-            let call = RefusedCall { call, advice, process: PROCESS.get(), caller: String::new() };
+            let process = task::polled().map_or(ProcessId::SIMULATOR, |task| task.process);
+            let call = RefusedCall { call, advice, process, caller: String::new() };
             calls.push((call, Backtrace::force_capture()));
         }
     });
@@ -128,6 +134,13 @@ fn refuses(call: &str, path: Option<&CStr>, advice: &'static str) -> bool {
 /// Reports a call of `std::thread::spawn`, which has panicked.
 pub(crate) fn refuse_thread() {
     refuses("std::thread::spawn", None, THREADS);
+}
+
+/// Reports a use of `madsim::fs`.
+pub(crate) fn refuse_madsim_fs() {
+    if task::polled().is_some() {
+        refuses("madsim::fs", None, MADSIM_FILES);
+    }
 }
 
 /// Whether Rust may read a path to print a backtrace: the program, shared libraries, and their
@@ -257,10 +270,34 @@ pub(crate) fn install() {
     });
     let ours: Syscall = syscall;
     let syscall = ("syscall", ours as *const c_void, libc::syscall as *const c_void);
+    let getpid = ("getpid", getpid as *const c_void, libc::getpid as *const c_void);
+    let exit = ("exit", exit as *const c_void, libc::exit as *const c_void);
     // Taking their addresses also makes the linker keep the functions.
-    for (name, ours, linked) in definitions().into_iter().chain([syscall]) {
+    for (name, ours, linked) in definitions().into_iter().chain([syscall, getpid, exit]) {
         assert!(ptr::eq(ours, linked), "`{name}` is linked to {linked:?}, not to the function of `sim` at {ours:?}");
     }
+}
+
+/// libc's `getpid`, which gives each simulated process a constant number.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn getpid() -> libc::pid_t {
+    static NEXT: Next = Next::new();
+    match task::polled().filter(|_| task::is_in_process()) {
+        Some(task) => FIRST_PID + task.process.number() as c_int,
+        // SAFETY: this is libc's `getpid`.
+        None => unsafe { mem::transmute::<*mut c_void, extern "C" fn() -> libc::pid_t>(NEXT.get(c"getpid"))() },
+    }
+}
+
+/// libc's `exit`. If a simulated process calls it in a worker, the run fails instead.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn exit(status: c_int) -> ! {
+    static NEXT: Next = Next::new();
+    watched::on_exit(status);
+    // SAFETY: this is libc's `exit`.
+    unsafe { mem::transmute::<*mut c_void, extern "C" fn(c_int) -> !>(NEXT.get(c"exit"))(status) }
 }
 
 type Syscall = unsafe extern "C" fn(c_long, c_long, c_long, c_long, c_long, c_long, c_long) -> c_long;

@@ -19,7 +19,7 @@ use madsim::time::{Duration, Instant, Sleep, TimeHandle};
 use spin::Mutex;
 
 use crate::{
-    clock::ClockCell,
+    clock::{ClockCell, std_time},
     fabric::{Arrival, Packet, Pipe},
     process::ProcessId,
     simulation::Core,
@@ -77,7 +77,7 @@ impl Wakeup {
         debug_assert!(self.armed.last().is_none_or(|&armed_ns| at_ns < armed_ns));
         self.armed.push(at_ns);
         // A new sleep lasts at least a millisecond; `reset` accepts earlier deadlines.
-        Pin::new(&mut self.sleep).reset(self.origin + Duration::from_nanos(at_ns));
+        Pin::new(&mut self.sleep).reset(std_time::from_true(self.origin + Duration::from_nanos(at_ns)));
         if Pin::new(&mut self.sleep).poll(&mut Context::from_waker(&self.waker)).is_ready() {
             self.waker.wake_by_ref();
         }

@@ -37,10 +37,12 @@ mod channel;
 mod link;
 mod net;
 mod rule;
+pub(crate) mod sockets;
 mod traffic;
 
 use link::LinkCell;
 use rule::Chain;
+use sockets::Sockets;
 
 pub use channel::{Broken, Connection, Receiver, Sender, WINDOW_BYTES};
 pub(crate) use channel::{Packet, Pipe};
@@ -97,6 +99,7 @@ pub(crate) struct FabricCell {
     rules: AtomicUsize,
     /// The number of frames that were sent.
     frames: AtomicU64,
+    pub(crate) sockets: Mutex<Sockets>,
 }
 
 struct State {
@@ -136,7 +139,8 @@ impl FabricCell {
             blocked: Vec::new(),
         };
         let chain = Mutex::new((Chain::default(), seed.split("rules").stream()));
-        FabricCell { seed, state: Mutex::new(state), chain, rules: AtomicUsize::new(0), frames: AtomicU64::new(0) }
+        let (state, sockets) = (Mutex::new(state), Mutex::new(Sockets::new()));
+        FabricCell { seed, state, chain, rules: AtomicUsize::new(0), frames: AtomicU64::new(0), sockets }
     }
 
     fn link(&self, from: ProcessId, to: ProcessId) -> Arc<LinkCell> {
@@ -447,6 +451,7 @@ impl Core {
 
     /// Sends everything again that waits for a link, because rules or links have changed.
     fn retry_blocked(self: &Arc<Self>) {
+        self.update_sockets();
         let (blocked, connections) = {
             let mut state = self.fabric.state.lock();
             (std::mem::take(&mut state.blocked), state.open_connections())
@@ -477,6 +482,7 @@ pub struct Fabric {
 impl Fabric {
     /// Sets all links that were not set one by one.
     pub fn set_default_link(&self, link: Link) {
+        self.core.fabric.sockets.lock().set_delay(link.delay);
         {
             let mut state = self.core.fabric.state.lock();
             state.default_link = link;
@@ -509,6 +515,8 @@ impl Fabric {
         let hits = Arc::default();
         let ids = rules.into_iter().map(|rule| chain.0.add(rule, &hits)).collect();
         self.core.fabric.rules.store(chain.0.len(), Ordering::Relaxed);
+        drop(chain);
+        self.core.update_sockets();
         RuleGuard { core: self.core.clone(), ids, hits }
     }
 

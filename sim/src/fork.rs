@@ -76,7 +76,7 @@ pub fn fork() -> io::Result<Side> {
         if libc::pipe2(pipe.as_mut_ptr(), libc::O_CLOEXEC) != 0 {
             return Err(io::Error::last_os_error());
         }
-        let parent = libc::getpid();
+        let parent = crate::task::outside_process(|| libc::getpid());
         match _Fork() {
             0 => {
                 libc::close(pipe[0]);

@@ -90,13 +90,18 @@
 //! | `std::net`, C's `socket` | refused | `Env::net` |
 //! | `std::thread::spawn` | panics | `Env::spawn` |
 //! | `std::thread::sleep` | returns at once | `Env::sleep` |
-//! | tokio's tasks, timers and I/O | panic, because there is no tokio runtime | `Env` |
-//! | `SystemTime`, `Instant` | true time of the simulation, equal for all processes | `Env::clock` |
+//! | `std::process::exit` and `abort` | fail the run in a worker, and otherwise end the program | return an error |
+//! | tokio's tasks, timers and I/O | panic, because there is no tokio runtime | `Env`, or madsim-tokio |
+//! | `madsim::fs` | fails the run | `Env::disk` |
+//! | `SystemTime`, `Instant` | follow the clock of the process | |
 //! | `rand`, `getrandom` | seeded | `Env::rng` |
 //! | order of a `HashMap` | depends on the seed | `BTreeMap`, if the order matters |
-//! | `tokio::select!` without `biased`, `tokio::sync::watch` | **differs from run to run** | `futures::future::select`, `tokio::sync::Notify` |
-//! | global variables, also of C libraries | **keep their values for the next run** | fields of the system |
+//! | `tokio::select!`, `tokio::sync::watch`, foldhash | repeat in a worker, and **differ from run to run** elsewhere | |
+//! | global variables, also of C libraries | shared by all processes; **only a worker resets them for each run** | fields of the system |
 //! | system calls without libc, as `rustix` makes them | **reach the host** | `Env` |
+//!
+//! The command line and [`Cluster`] run each plan in a *worker*, but a direct call of [`World::run`] does not.
+//! `docs/tokio.md` covers code for tokio.
 //!
 //! A refused call returns an error of the kind `PermissionDenied`. [`WorldOutcome::refused_calls`]
 //! lists the calls to files, sockets, threads and `sleep`, and [`WorldOutcome::expect_finished`]
@@ -117,6 +122,7 @@ mod event_queue;
 pub mod fabric;
 #[doc(hidden)]
 pub mod fork;
+mod heap;
 pub mod latency;
 mod panics;
 pub mod process;
@@ -124,6 +130,7 @@ pub mod run;
 pub mod runner;
 mod sim_env;
 pub mod simulation;
+mod task;
 #[doc(hidden)]
 pub mod trace;
 pub mod world;

@@ -6,7 +6,7 @@
 
 use std::{
     any::Any,
-    cell::RefCell,
+    cell::{Cell, RefCell},
     panic::{self, AssertUnwindSafe},
     sync::{Arc, Once},
 };
@@ -15,6 +15,9 @@ use crate::entropy;
 
 thread_local! {
     static NOTED: RefCell<Option<Panic>> = const { RefCell::new(None) };
+    /// The first panic in the current poll. If that cannot unwind, later ones only report this fact.
+    static FIRST: RefCell<Option<Panic>> = const { RefCell::new(None) };
+    static HAS_FIRST: Cell<bool> = const { Cell::new(false) };
 }
 
 static HOOK: Once = Once::new();
@@ -39,8 +42,11 @@ pub(crate) fn install_hook() {
                 // madsim makes `std::thread::spawn` panic, and the message does not say why.
                 entropy::refuse_thread();
             }
-            let message = message_of(info.payload());
-            NOTED.with(|noted| *noted.borrow_mut() = Some(Panic { message, location }));
+            let panic = Panic { message: message_of(info.payload()), location };
+            if !HAS_FIRST.replace(true) {
+                FIRST.set(Some(panic.clone()));
+            }
+            NOTED.set(Some(panic));
         }));
     });
 }
@@ -48,10 +54,23 @@ pub(crate) fn install_hook() {
 /// Calls `run` and returns a panic in it as the error.
 pub(crate) fn catch<T>(run: impl FnOnce() -> T) -> Result<T, Panic> {
     panic::catch_unwind(AssertUnwindSafe(run)).map_err(|payload| {
-        NOTED
-            .with(|noted| noted.borrow_mut().take())
-            .unwrap_or_else(|| Panic { message: message_of(payload.as_ref()), location: "unknown place".into() })
+        take_last().unwrap_or_else(|| Panic { message: message_of(payload.as_ref()), location: "unknown place".into() })
     })
+}
+
+/// Returns the last panic that [`catch`] has not returned.
+pub(crate) fn take_last() -> Option<Panic> {
+    NOTED.take()
+}
+
+#[inline]
+pub(crate) fn forget_first() {
+    HAS_FIRST.set(false);
+}
+
+/// Returns the first panic since [`forget_first`].
+pub(crate) fn take_first() -> Option<Panic> {
+    HAS_FIRST.replace(false).then(|| FIRST.take()).flatten()
 }
 
 fn message_of(payload: &(dyn Any + Send)) -> Arc<str> {

@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-use madsim::runtime::NodeHandle;
+use madsim::{runtime::NodeHandle, task::NodeId};
 use spin::Mutex;
 
 use crate::{
@@ -182,6 +182,10 @@ impl Cell {
         self.state.lock().incarnation.as_ref().map_or(0, |incarnation| incarnation.number)
     }
 
+    pub(crate) fn incarnation_on(&self, node: NodeId) -> Option<Arc<Incarnation>> {
+        self.state.lock().incarnation.clone().filter(|incarnation| incarnation.node.id() == node)
+    }
+
     pub(crate) fn take_failures(&self) -> Vec<ProcessFailure> {
         std::mem::take(&mut self.state.lock().failures)
     }
@@ -271,7 +275,9 @@ impl Process {
             let Some((main, _)) = state.main.clone() else { return false };
             state.touched += 1;
             state.incarnations += 1;
-            let node = self.core.runtime.create_node().name(&*self.cell.name).build();
+            // With this option, madsim survives a panic in one of its own tasks; see `task::kills`.
+            let node = self.core.runtime.create_node().name(&*self.cell.name).restart_on_panic().build();
+            self.core.fabric.sockets.lock().add_incarnation(self.cell.id, node.id());
             let incarnation = Arc::new(Incarnation {
                 process: self.cell.id,
                 number: state.incarnations,

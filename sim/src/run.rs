@@ -13,11 +13,19 @@ mod roles;
 mod steps;
 mod translate;
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use harness::{
     Outcome, Plan, RunOptions, Seed, System,
     event::Header,
+    evidence::{Row, Term},
     plan::When,
     recorder::{EventRecorder, Stamp},
     run::{Ended, Failure},
@@ -28,7 +36,7 @@ pub use recorder::Recorder;
 pub use roles::ROLES;
 pub use steps::{ActiveFault, Actor, Busy, Steps};
 
-use crate::{End, Simulation, World, event::Direction};
+use crate::{End, Simulation, World, event::Direction, fabric::sockets::UNREACHABLE_STEPS};
 
 /// One run of a plan.
 pub struct Run<S: System> {
@@ -102,7 +110,7 @@ where
         Ok(events) => events,
         Err(error) => return Outcome::harness("runner", error.to_string()),
     };
-    let log = match options.log.as_deref().map(log::Log::new).transpose() {
+    let log = match options.log.as_deref().map(|filter| log::new(filter, &config.nodes)).transpose() {
         Ok(log) => log,
         Err(error) => return Outcome::harness("log", error),
     };
@@ -116,22 +124,28 @@ where
     let wants_frames = options.record.is_some() || options.report;
     let world = if wants_frames { world.describe_frames(config.describe_frame) } else { world };
     let hashes = !options.without_hash || wants_frames || options.redraw.is_some();
-    let world = if hashes { world } else { world.without_hash() };
+    let mut world = if hashes { world } else { world.without_hash() };
+    world.log = log;
     let losses = world.losses.clone();
     losses.lock().wanted.clone_from(&options.losses);
+    let uses_sockets = Arc::new(AtomicBool::new(false));
     let ended = {
         let (plan, recorder, nodes) = (plan.clone(), recorder.clone(), config.nodes.clone());
-        world.run(move |sim| {
-            let subscription = log.map(|log| log.subscribe(&sim));
+        let uses_sockets = uses_sockets.clone();
+        world.try_run(move |sim| {
             // Processes get their numbers in the order in which they are named.
             nodes.iter().for_each(|name| drop(sim.process(name)));
-            let phases = phases(Run { sim, plan, recorder: recorder.clone() });
+            let phases = phases(Run { sim: sim.clone(), plan, recorder: recorder.clone() });
             async move {
                 let ended = until_violation(phases, &recorder).await;
-                drop(subscription);
+                uses_sockets.store(sim.core.uses_sockets(), Relaxed);
                 ended
             }
         })
+    };
+    let ended = match ended {
+        Ok(ended) => ended,
+        Err(stopped) => return failed::stopped(&stopped, &config.nodes),
     };
     let simulated_ns = u64::try_from(ended.simulated.as_nanos()).unwrap_or(u64::MAX);
     let (steps, trace_hash) = (ended.trace.steps, if hashes { ended.trace.hash } else { 0 });
@@ -144,6 +158,10 @@ where
     recorder.report_costs();
     let mut recorded = recorder.recorded();
     let events = recorded.file.take();
+    if uses_sockets.load(Relaxed) {
+        let term = Term::new(Term::UNREACHABLE_STEPS, &[&["madsim's sockets"][..], &UNREACHABLE_STEPS].concat());
+        recorded.coverage.points_reached.insert(Row::Gap(term).key(), 1);
+    }
     let lines = ended.trace.lines().map(|lines| lines.join("\n") + "\n").unwrap_or_default();
     // A checker may only have seen the consequences of an earlier panic, so the earliest failure is the verdict.
     if let Some(first) = judged_by_system.first()

@@ -22,8 +22,12 @@ use crate::{
     fabric::{Broken, Connection, Delivery, Listener, Net, Receiver, Sender},
     process::{Exit, Handle},
     seed::Stream,
+    task::outside_process,
     trace,
 };
+
+/// The target of [`Handle::span`].
+pub(crate) const SPAN_TARGET: &str = module_path!();
 
 impl Handle {
     /// The environment of this incarnation. `events` receives the events of the process: `()`
@@ -44,7 +48,7 @@ impl Handle {
 
     /// A span for the log lines of this incarnation. It is disabled if nothing subscribes to it.
     pub fn span(&self) -> tracing::Span {
-        tracing::info_span!("node", name = %self.name(), incarnation = self.incarnation())
+        tracing::info_span!(target: SPAN_TARGET, "node", name = %self.name(), incarnation = self.incarnation())
     }
 }
 
@@ -165,8 +169,7 @@ impl env::FrameReceiver for Receiver {
 impl env::Spawn for Handle {
     fn spawn(&self, name: &'static str, future: BoxFuture<'static, ()>) -> Task {
         let span = self.span();
-        let future =
-            if span.is_disabled() { future } else { Box::pin(future.instrument(span)) as BoxFuture<'static, ()> };
+        let future = if span.is_disabled() { future } else { outside_process(|| Box::pin(future.instrument(span))) };
         let task = self.spawn_named(name, future);
         Task::new(move || task.abort())
     }

@@ -14,18 +14,20 @@ use std::{
     time::Duration,
 };
 
-use madsim::runtime::NodeHandle;
+use madsim::{runtime::NodeHandle, task::NodeId};
 use spin::Mutex;
 use tokio::sync::Notify;
 
 use crate::{
-    clock::{ClockCell, Segment, WALL_ORIGIN_NS},
+    clock::{ClockCell, Segment, WALL_ORIGIN_NS, std_time},
     disk::{DiskCell, DiskConfig},
     event::{ClockChange, ClockEvent, Event, FileDescriber, FrameDescriber, Observer, Stamp, SystemEvent, TraceStep},
     event_queue::{Driver, EventQueue, QueuedEvent},
     fabric::{Fabric, FabricCell},
-    process::{Cell, Process, ProcessFailure, ProcessId},
+    heap,
+    process::{Cell, Incarnation, Process, ProcessFailure, ProcessId},
     seed::{Seed, Stream},
+    task::{self, kills::Kills, spans},
     trace::{Trace, Tracer},
     world::World,
 };
@@ -79,6 +81,8 @@ impl Core {
             failed: Notify::new(),
             task_names: OnceLock::new(),
         });
+        std_time::begin();
+        Kills::report_to(&core);
         core.node.spawn(Driver::new(core.clone()));
         core
     }
@@ -86,6 +90,19 @@ impl Core {
     /// Numbers, hashes and keeps a step, and calls the observers. Returns the stamp of the step, or
     /// `None` if the simulation has ended.
     pub(crate) fn step(&self, process: ProcessId, incarnation: u32, event: Event) -> Option<Stamp> {
+        // Without hashing, observers keep only the texts of rare events.
+        let may_be_kept = match &event {
+            Event::Timer { .. } | Event::System(_) => false,
+            Event::Frame(_) | Event::Connection(_) => self.hashing,
+            _ => true,
+        };
+        task::outside_process(|| match may_be_kept && heap::is_owned() {
+            true => self.observe(process, incarnation, event.detached()),
+            false => self.observe(process, incarnation, event),
+        })
+    }
+
+    fn observe(&self, process: ProcessId, incarnation: u32, event: Event) -> Option<Stamp> {
         let stamp = self.count_step()?;
         let step = TraceStep { number: stamp.step, true_ns: stamp.true_ns, process, incarnation, event };
         if self.hashing {
@@ -115,6 +132,13 @@ impl Core {
 
     pub(crate) fn cell(&self, process: ProcessId) -> Option<Arc<Cell>> {
         self.processes.lock().get(process.number() as usize).cloned()
+    }
+
+    /// The process whose live incarnation runs on a madsim node.
+    pub(crate) fn running_on(self: &Arc<Self>, node: NodeId) -> Option<(Process, Arc<Incarnation>)> {
+        let found = |cell: &Arc<Cell>| Some((cell.incarnation_on(node)?, cell.clone()));
+        let (incarnation, cell) = self.processes.lock().iter().find_map(found)?;
+        Some((Process::new(self.clone(), cell), incarnation))
     }
 
     pub(crate) fn dispatch(self: &Arc<Self>, event: QueuedEvent) {
@@ -185,6 +209,7 @@ impl Simulation {
         let cell = Arc::new(Cell::new(id, name.into(), seed, clock, disk));
         processes.push(cell.clone());
         drop(processes);
+        self.core.add_host(name);
         self.core.step(id, 0, Event::Clock(ClockEvent { change: ClockChange::Began, segment }));
         Process::new(self.core.clone(), cell)
     }
@@ -228,7 +253,7 @@ impl Simulation {
     /// Starts a task of the test, outside of all processes. It ends with the simulation. A panic in
     /// it ends the simulation.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.core.node.spawn(task);
+        spans::without_span(|| self.core.node.spawn(task));
     }
 
     /// Calls `call` after `wait_ns` of true time. Unlike a sleeping task, this cannot change the order of earlier

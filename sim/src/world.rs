@@ -6,6 +6,8 @@
 //! Each run has its own thread. Thread-local state such as `RandomState` and `thread_rng` would
 //! otherwise carry over to the next run.
 
+pub(crate) mod watched;
+
 use std::{
     fmt::{self, Write as _},
     future::Future,
@@ -15,11 +17,15 @@ use std::{
     time::Duration,
 };
 
+use harness::cli::OwnProcess;
 use madsim::{Config, runtime::Runtime};
 use spin::Mutex;
+use tracing::Dispatch;
 
+use self::watched::Stopped;
 use crate::{
     allocator,
+    clock::std_time,
     disk::DiskConfig,
     entropy::{self, RefusedCall},
     event::{Direction, FileDescriber, FrameDescriber, Observer},
@@ -28,6 +34,7 @@ use crate::{
     process::ProcessFailure,
     seed::Seed,
     simulation::{Core, Simulation},
+    task::{kills::Kills, spans},
     trace::Trace,
 };
 
@@ -42,6 +49,8 @@ pub struct World {
     pub(crate) losses: Arc<spin::Mutex<disks::Losses>>,
     pub(crate) frame_describer: Option<FrameDescriber>,
     pub(crate) file_describer: Option<FileDescriber>,
+    /// The subscriber for log lines, instead of the global one.
+    pub(crate) log: Option<Dispatch>,
 }
 
 /// A test that returns nothing.
@@ -155,6 +164,7 @@ impl World {
             losses: Arc::default(),
             frame_describer: None,
             file_describer: None,
+            log: None,
         }
     }
 
@@ -216,6 +226,16 @@ impl World {
         Fut: Future<Output = T> + 'static,
         T: Send + 'static,
     {
+        self.try_run(body).unwrap_or_else(|stopped| panic!("the simulation cannot continue: {stopped:?}"))
+    }
+
+    /// Like [`run`](World::run). In a worker, it also returns if a task exits, aborts or never yields.
+    pub(crate) fn try_run<F, Fut, T>(self, body: F) -> Result<WorldOutcome<T>, Stopped>
+    where
+        F: FnOnce(Simulation) -> Fut + Send + 'static,
+        Fut: Future<Output = T> + 'static,
+        T: Send + 'static,
+    {
         let returned = Arc::new(Mutex::new(None));
         let outcome = {
             let returned = returned.clone();
@@ -224,7 +244,7 @@ impl World {
                     let value = body(simulation).await;
                     *returned.lock() = Some(value);
                 })
-            }))
+            }))?
         };
         let WorldOutcome { seed, end, failures, refused_calls, trace, simulated, leaked_tasks } = outcome;
         let end = match end {
@@ -233,28 +253,34 @@ impl World {
             End::Deadlock => End::Deadlock,
             End::TimeLimit => End::TimeLimit,
         };
-        WorldOutcome { seed, end, failures, refused_calls, trace, simulated, leaked_tasks }
+        Ok(WorldOutcome { seed, end, failures, refused_calls, trace, simulated, leaked_tasks })
     }
 
     /// Runs a test that returns nothing. The compiler translates this function and what it calls
     /// only once, not for each test.
-    fn run_boxed(self, body: Test) -> WorldOutcome<()> {
+    fn run_boxed(self, body: Test) -> Result<WorldOutcome<()>, Stopped> {
         entropy::install();
         let name = format!("world-{}", self.seed);
         let run = move || allocator::reusing(|| self.run_here(body));
+        if let Some(process) = OwnProcess::current()
+            && watched::take_stack()
+        {
+            return watched::run(process.limit, run);
+        }
         if fork::runs_here() {
-            return run();
+            return Ok(run());
         }
         #[expect(clippy::disallowed_methods, reason = "this is the one thread that a run has")]
-        let thread =
-            thread::Builder::new().name(name).stack_size(8 << 20).spawn(run).expect("the host can start a thread");
-        thread.join().expect("`run_here` catches all panics")
+        let thread = thread::Builder::new().name(name).stack_size(watched::STACK_BYTES).spawn(run);
+        Ok(thread.expect("the host can start a thread").join().expect("`run_here` catches all panics"))
     }
 
-    fn run_here(self, body: Test) -> WorldOutcome<()> {
+    fn run_here(mut self, body: Test) -> WorldOutcome<()> {
         panics::install_hook();
+        let _subscription = spans::subscribe(self.log.take());
         entropy::enter_simulation();
         let mut runtime = Runtime::with_seed_and_config(self.seed.split("executor").value(), Config::default());
+        runtime.add_simulator::<Kills>();
         runtime.set_time_limit(self.time_limit);
         let seed = self.seed;
         let core = runtime.block_on(async move { Core::new(self) });
@@ -287,6 +313,7 @@ impl World {
                 cleaned.map_or_else(End::from_panic, |()| End::from_panic(panic))
             }
         };
+        std_time::end();
         let simulated = Duration::from_nanos(core.queue.now_ns());
         let leaked_tasks = runtime.handle().metrics().num_tasks();
         let (failures, refused_calls) = (core.take_failures(), entropy::leave_simulation());

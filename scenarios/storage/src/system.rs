@@ -123,6 +123,7 @@ impl Tested {
 
 impl System for Tested {
     const COMMAND: &'static str = "";
+    const ISOLATES_RUNS: bool = true;
 
     harness::small_system!();
 

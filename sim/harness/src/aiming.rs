@@ -39,6 +39,8 @@ pub struct Recording {
     pub tasks: Vec<String>,
     /// Whether a checker still saw progress at the end, or the clients had finished.
     pub makes_progress: bool,
+    /// The kinds of steps that could not have affected the run.
+    pub useless_steps: Vec<String>,
 }
 
 /// One kind of event in one process.

@@ -40,6 +40,8 @@ pub struct AnySystem {
     pub(crate) name: &'static str,
     /// Whether the system can generate plans only from a system file, as is the case for installed programs.
     pub(crate) needs_system_file: bool,
+    /// Whether each run needs a fresh process at fixed addresses. See [`System::ISOLATES_RUNS`].
+    pub(crate) forks_runs: bool,
     /// Whether random plans need a recording run although there is no system file. See [`System::aiming`].
     pub(crate) aims_faults: bool,
     /// See [`Aiming::is_declared`](crate::aiming::Aiming::is_declared).
@@ -94,6 +96,7 @@ impl AnySystem {
         Box::leak(Box::new(Self {
             name: S::NAME,
             needs_system_file: S::NEEDS_SYSTEM_FILE,
+            forks_runs: !S::ISOLATES_RUNS,
             aims_faults: S::aiming().is_some(),
             is_declared: S::aiming().is_some_and(|aiming| aiming.is_declared),
             run_timeout: S::RUN_TIMEOUT,

@@ -83,6 +83,9 @@ pub mod test;
 mod tested;
 mod worker;
 
+#[doc(hidden)]
+pub use worker::OwnProcess;
+
 use std::{panic::AssertUnwindSafe, path::Path, process::ExitCode, sync::Arc};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -284,6 +287,7 @@ impl Program {
             // If we inherited an ignored SIGCHLD, waiting for a child fails. Installing a handler undoes that, for our
             // children too.
             signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default())?;
+            auxiliary_runs::allow_workers();
         }
         if !matches.subcommand_name().is_some_and(Command::has_subcommand) {
             return (self.run_custom_command)(matches);

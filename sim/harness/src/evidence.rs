@@ -38,6 +38,9 @@ impl Term {
     /// follows the kind, as in `["fault", "kill"]`.
     pub const FAULT: &str = "fault";
 
+    /// The kind of a term for steps that cannot affect a part of the system. That part and the steps' names follow.
+    pub const UNREACHABLE_STEPS: &str = "unreachable-steps";
+
     /// Creates a term from its kind and its names.
     pub fn new(kind: &str, names: &[&str]) -> Self {
         Self([kind].iter().chain(names).map(|part| (*part).to_owned()).collect())
@@ -62,7 +65,15 @@ impl Term {
     /// Returns the text to print if the system has no wording for this term: the wrapped text, or else all parts
     /// separated by spaces.
     pub fn plain_words(&self) -> String {
-        if self.kind() == FREE_TEXT_KIND { self.name(0).to_owned() } else { self.0.join(" ") }
+        match (self.kind(), self.unreachable_steps()) {
+            (FREE_TEXT_KIND, _) => self.name(0).to_owned(),
+            (_, []) => self.0.join(" "),
+            (_, steps) => format!("the steps {}, which cannot reach {}", steps.join(", "), self.name(0)),
+        }
+    }
+
+    pub(crate) fn unreachable_steps(&self) -> &[String] {
+        self.0.get(2..).filter(|_| self.kind() == Self::UNREACHABLE_STEPS).unwrap_or_default()
     }
 }
 
@@ -194,6 +205,14 @@ impl Evidence {
     /// Returns all rows with their counts.
     pub fn rows(&self) -> impl Iterator<Item = (&Row, u64)> {
         self.0.iter().map(|(row, count)| (row, *count))
+    }
+
+    /// Returns the terms of the steps that could not affect a part of the system.
+    pub(crate) fn unreachable_steps(&self) -> impl Iterator<Item = &Term> {
+        self.0.keys().filter_map(|row| match row {
+            Row::Gap(term) if term.kind() == Term::UNREACHABLE_STEPS => Some(term),
+            _ => None,
+        })
     }
 
     /// Returns the fingerprints of the known failures that the runs hit and continued past.

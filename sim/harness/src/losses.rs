@@ -11,8 +11,9 @@ use std::{
 };
 
 use crate::{
+    any::AnySystem,
     cli::{auxiliary_runs, campaign::interrupt},
-    plan::Plan,
+    plan::{Nanos, Plan},
     run::{Outcome, RunOptions, RunStats},
     survival::{DiskModel, Lost, OtherLoss, OtherLosses, PowerLoss},
     system::System,
@@ -80,7 +81,8 @@ pub enum Effort {
 /// `least_safe_model` is the least safe disk model that any of the plan's power losses uses.
 #[doc(hidden)]
 pub fn explain_with<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, effort: Effort) -> Vec<String> {
-    let mut search = LossSearch { plan, effort, fingerprint: None, runs_left: RUNS_MAX, is_cut_short: false };
+    let system = AnySystem::of::<S>();
+    let mut search = LossSearch { system, plan, effort, fingerprint: None, runs_left: RUNS_MAX, is_cut_short: false };
 
     // Without overrides, this repeats the original run, and records what each of its power losses dropped.
     let original = search.run(OtherLosses::new());
@@ -128,6 +130,7 @@ fn estimated_runs(power_losses: &[PowerLoss]) -> u64 {
 /// Reruns a failing plan with different outcomes for its power losses, and tracks the remaining budget.
 struct LossSearch<'a, S: System> {
     plan: &'a Plan<S>,
+    system: &'static AnySystem,
     effort: Effort,
     /// The fingerprint that a run must have to count as the same failure. It is `None` until the first run has ended.
     fingerprint: Option<String>,
@@ -152,7 +155,11 @@ impl<S: System> LossSearch<'_, S> {
     fn run(&mut self, overrides: OtherLosses) -> Outcome {
         self.runs_left -= 1;
         let options = RunOptions { losses: Some(overrides), ..RunOptions::default() };
-        S::run_within(self.plan, &options, self.time_left())
+        if !auxiliary_runs::needs_worker(self.system) {
+            return S::run_within(self.plan, &options, self.time_left());
+        }
+        let limit = Nanos(self.time_left().as_nanos() as u64);
+        auxiliary_runs::in_worker(self.system, self.plan.to_string(), options, Some(limit)).into()
     }
 
     /// Returns the real time that the next run may take.

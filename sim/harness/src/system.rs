@@ -61,6 +61,10 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// Whether the system can generate plans only from a system file, the TOML description of the programs to test.
     const NEEDS_SYSTEM_FILE: bool = false;
 
+    /// Whether `run` starts processes of its own for the code under test. Otherwise a worker forks for each run.
+    #[doc(hidden)]
+    const ISOLATES_RUNS: bool = Self::NEEDS_SYSTEM_FILE;
+
     /// The default real-time limit for one run (`--run-timeout`).
     const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 

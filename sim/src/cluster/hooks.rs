@@ -195,7 +195,7 @@ impl<F: Facts> Running<F> {
         self.workload.is_ending.store(true, Relaxed);
         runner.restore_speed();
         runner.run.sim.sleep(progress::QUIET).await;
-        runner.record_tasks();
+        runner.complete_recording();
         let have_finished = || clients.iter().all(|name| !runner.machine(name).process.is_running());
         let successes = || self.workload.final_successes.load(Relaxed);
         while !have_finished() {

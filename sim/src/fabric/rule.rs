@@ -152,6 +152,12 @@ impl Rule {
         self
     }
 
+    /// Whether the rule holds back everything between its processes.
+    fn blocks_links(&self) -> bool {
+        let is_for_all = self.times > u64::MAX / 2 && self.ratio.0 >= self.ratio.1 && self.filter.is_none();
+        self.action == RuleAction::Cut || (self.action == RuleAction::Stall && is_for_all && self.delivery.is_none())
+    }
+
     fn concerns(&self, from: ProcessId, to: ProcessId) -> bool {
         self.from.is(from) && self.to.is(to)
     }
@@ -200,6 +206,10 @@ impl Chain {
     pub(crate) fn is_cut(&self, from: ProcessId, to: ProcessId) -> bool {
         let cuts = |active: &&Active| active.rule.action == RuleAction::Cut && active.rule.concerns(from, to);
         self.rules.iter().find(cuts).map(|active| active.hits.fetch_add(1, Ordering::Relaxed)).is_some()
+    }
+
+    pub(super) fn blocks_link(&self, from: ProcessId, to: ProcessId) -> bool {
+        self.rules.iter().any(|active| active.rule.concerns(from, to) && active.rule.blocks_links())
     }
 
     /// Whether a rule stops every frame like this one. Asking is not a hit.
@@ -251,6 +261,12 @@ impl RuleGuard {
     /// The number of frames and connection requests that the rules have matched.
     pub fn hits(&self) -> u64 {
         self.hits.load(Ordering::Relaxed)
+    }
+
+    /// Whether the rules may have held back bytes on madsim's sockets, which [`RuleGuard::hits`] cannot count.
+    pub(crate) fn blocks_sockets(&self) -> bool {
+        let blocks = |active: &Active| self.ids.contains(&active.id) && active.rule.blocks_links();
+        self.core.uses_sockets() && self.core.fabric.chain.lock().0.rules.iter().any(blocks)
     }
 
     /// Lifts the rules.

@@ -14,12 +14,12 @@ use super::{Cell, Exit, Incarnation, Process, ProcessId};
 use crate::{
     clock::Clock,
     disk::Disk,
-    entropy,
     event::{Cause, Event, Stamp, SystemEvent},
     fabric::Net,
     panics,
     seed::Stream,
     simulation::Core,
+    task::{self, TaskId, spans},
 };
 
 /// Gives the code inside a process access to the simulation. It belongs to one incarnation.
@@ -109,7 +109,7 @@ impl Handle {
         if !self.core.hashing {
             return self.core.count_step();
         }
-        self.core.step(self.incarnation.process, self.incarnation.number, Event::System(fact()))
+        self.core.step(self.incarnation.process, self.incarnation.number, Event::System(task::outside_process(fact)))
     }
 
     /// The stamp of the newest step of the simulation.
@@ -135,6 +135,12 @@ impl Handle {
             Poll::Pending
         })
         .await;
+    }
+
+    /// Sends Ctrl-C as madsim-tokio's `signal` sees it. Returns false if there is no handler, and all tasks must end.
+    pub(crate) fn interrupt(&self) -> bool {
+        self.core.runtime.send_ctrl_c(self.incarnation.node.id());
+        !self.core.runtime.is_exit(self.incarnation.node.id())
     }
 
     /// Ends this incarnation at once. The calling task continues until its next `await`.
@@ -194,7 +200,7 @@ pub(super) fn spawn_on(
     }
     let guarded =
         Guarded { process: process.clone(), incarnation: incarnation.clone(), name, number, task: Some(task) };
-    Some(incarnation.node.spawn(guarded).abort_handle())
+    Some(spans::without_span(|| incarnation.node.spawn(guarded)).abort_handle())
 }
 
 /// A task of an incarnation. A panic in it, or in a destructor when it is dropped, ends the
@@ -216,9 +222,13 @@ impl Future for Guarded {
         if this.process.cell.holds.keep(this.name, (this.incarnation.number, this.number), context.waker()) {
             return Poll::Pending;
         }
-        entropy::enter_process(this.process.cell.id);
+        task::enter(TaskId {
+            process: this.incarnation.process,
+            incarnation: this.incarnation.number,
+            name: this.name,
+        });
         let polled = panics::catch(|| task.as_mut().poll(context));
-        entropy::enter_process(ProcessId::SIMULATOR);
+        task::leave();
         match polled {
             Ok(polled) => polled,
             Err(panic) => {
@@ -238,7 +248,16 @@ impl Guarded {
 impl Drop for Guarded {
     fn drop(&mut self) {
         let task = self.task.take();
-        if let Err(panic) = panics::catch(move || drop(task)) {
+        // Destructors may spawn tasks or log, so they need their process too.
+        let outer = task::polled();
+        task::enter(TaskId {
+            process: self.incarnation.process,
+            incarnation: self.incarnation.number,
+            name: self.name,
+        });
+        let dropped = panics::catch(move || drop(task));
+        outer.map_or_else(task::leave, task::enter);
+        if let Err(panic) = dropped {
             self.end_by(panic);
         }
     }

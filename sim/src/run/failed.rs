@@ -5,15 +5,39 @@
 
 use std::time::Duration;
 
-use harness::{run::Failure, verdict::Class};
+use harness::{
+    Outcome,
+    run::{Failure, RUN_TIMEOUT},
+    verdict::{Class, Verdict},
+};
 
-use crate::{ProcessFailure, entropy::RefusedCall, event::Cause};
+use crate::{
+    ProcessFailure,
+    entropy::RefusedCall,
+    event::Cause,
+    panics::Panic,
+    world::watched::{Reason, Stopped},
+};
 
 /// The most problems that a failure names.
 const PROBLEMS: usize = 4;
 
 const NO_PANIC: &str = "a process should return an error instead; if the panic is right, change the plan or the test";
 const NO_ERROR: &str = "handle the error in the process and return `Ok`; let a checker judge the facts that it reports";
+
+const NO_RUNTIME: &str = "tokio's own runtime does not run in a simulation; use madsim-tokio in place of tokio, or \
+                          `env.spawn` and `env.sleep`; files need `env.disk`";
+const NO_EXIT: &str = "return from the node's main function, or call `env.spawn.exit`";
+const NO_ABORT: &str = "a process should return an error instead";
+const NO_PANIC_IN_DROP: &str = "a destructor in a task of madsim-tokio must not panic, even if other tasks have ended; \
+                                the simulator also runs it when it kills the process";
+const NO_FAULT: &str = "look for a stack overflow, and then for a mistake in `unsafe` code";
+const NO_LOOP: &str = "look for a loop whose `await` is always ready, as on a closed channel, and for a blocking call, \
+                       such as a lock that another task holds";
+const NO_SPIN: &str = "raise `--run-timeout`, or look for tasks that wake each other without sleeping";
+
+/// The ends of tokio's messages for a call outside its runtime. Its panics have no type that would identify them.
+const OUTSIDE_TOKIO: [&str; 2] = ["from the context of a Tokio 1.x runtime", "outside of a `task::LocalSet`"];
 
 /// One problem: the process and the place, and how to correct it.
 struct Problem {
@@ -37,6 +61,36 @@ pub(crate) fn failure(calls: &[RefusedCall], failed: &[ProcessFailure], names: &
     Some(Failure { class: Class::Crash, check, detail: lines.join("\n") })
 }
 
+/// The outcome of a run whose thread cannot continue.
+pub(crate) fn stopped(stopped: &Stopped, names: &[String]) -> Outcome {
+    let name = stopped.task.and_then(|task| names.get(task.process.number() as usize));
+    let process = name.map_or_else(|| "no process".to_owned(), |name| format!("process `{name}`"));
+    let task = match (stopped.task.map_or("", |task| task.name), stopped.function.as_str()) {
+        ("", "") => "a task without a name".to_owned(),
+        ("", function) => format!("the task of `{function}`"),
+        (name, _) => format!("the task `{name}`"),
+    };
+    let timeout = |limit| format!("the run did not end within {limit:?} of real time and was stopped");
+    let (class, check, what, remedy) = match &stopped.reason {
+        Reason::Exit(status) => {
+            (Class::Crash, "process-uses-host", format!("{process} called exit({status})"), NO_EXIT)
+        }
+        Reason::Abort(None) => (Class::Crash, "process-aborts", format!("{process} aborted"), NO_ABORT),
+        Reason::Abort(Some(Panic { message, location })) => {
+            (Class::Crash, "process-panics", format!("{process} panicked at {location}: {message}"), NO_PANIC_IN_DROP)
+        }
+        Reason::Fault(signal) => (Class::Crash, "process-aborts", format!("{process} got signal {signal}"), NO_FAULT),
+        Reason::Stuck(limit) => {
+            (Class::Harness, RUN_TIMEOUT, format!("{process} does not yield\n{}", timeout(limit)), NO_LOOP)
+        }
+        Reason::Slow(limit) => {
+            (Class::Harness, RUN_TIMEOUT, format!("{}\n{process} ran last", timeout(limit)), NO_SPIN)
+        }
+    };
+    let verdict = Verdict::new(class, check, format!("{what}\nit was in {task}\nremedy: {remedy}"), 0, 0, 0);
+    Outcome { verdict, ..Outcome::harness(check, "") }
+}
+
 fn refused(call: &RefusedCall, names: &[String]) -> Problem {
     let process = match names.get(call.process.number() as usize) {
         Some(name) => format!("process `{name}`"),
@@ -54,7 +108,7 @@ fn ended(failure: &ProcessFailure) -> Problem {
         Cause::Panicked { message, location } => Problem {
             check: "process-panics",
             what: format!("process `{process}` panicked at {location}: {message} (after {after:?})"),
-            remedy: NO_PANIC,
+            remedy: if OUTSIDE_TOKIO.iter().any(|text| message.contains(text)) { NO_RUNTIME } else { NO_PANIC },
         },
         Cause::Failed(error) => Problem {
             check: "process-fails",

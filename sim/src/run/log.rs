@@ -1,54 +1,52 @@
-//! Prints the logs of the processes on standard error, with the simulated time.
+//! Prints the logs of the processes on standard error, each line with the simulated time and its process.
 //!
 //! The subscriber is created before the run, on another thread, so that it draws nothing from the run's random streams.
 //! It is installed only on the run's thread, so that runs do not log each other's lines.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::fmt;
 
-use tracing::{Dispatch, dispatcher, subscriber::DefaultGuard};
+use madsim::time::TimeHandle;
+use tracing::{Dispatch, Event, Subscriber};
+use tracing_log::LogTracer;
 use tracing_subscriber::{
     EnvFilter,
-    fmt::{format::Writer, time::FormatTime},
+    fmt::{
+        FmtContext, FormatEvent, FormatFields,
+        format::{Format, Full, Writer},
+    },
+    registry::LookupSpan,
 };
 
-use crate::Simulation;
+use crate::{sim_env::SPAN_TARGET, task};
 
-/// A log without a run.
-pub(super) struct Log {
-    dispatch: Dispatch,
-    clock: Arc<OnceLock<Simulation>>,
+/// Returns a log of the lines that pass a filter in `tracing`'s language. `names` are those of all processes.
+pub(super) fn new(filter: &str, names: &[String]) -> Result<Dispatch, String> {
+    let filter = EnvFilter::try_new(filter).map_err(|error| format!("`{filter}` is not a log filter: {error}"))?;
+    // This fails if the program has its own logger for the `log` crate, which then keeps those lines.
+    let _ = LogTracer::init();
+    let line = Line { names: names.to_vec(), rest: Format::default().without_time().with_level(false) };
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
+    Ok(Dispatch::new(log.event_format(line).finish()))
 }
 
-impl Log {
-    /// A log of the lines that pass a filter in `tracing`'s filter language.
-    pub(super) fn new(filter: &str) -> Result<Self, String> {
-        let filter = EnvFilter::try_new(filter).map_err(|error| format!("`{filter}` is not a log filter: {error}"))?;
-        let clock = Arc::new(OnceLock::new());
-        let subscriber = tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_timer(SimulatedTime(clock.clone()))
-            .with_writer(std::io::stderr)
-            .with_ansi(false)
-            .finish();
-        Ok(Self { dispatch: Dispatch::new(subscriber), clock })
-    }
-
-    /// Logs what this thread does until the guard is dropped.
-    pub(super) fn subscribe(self, sim: &Simulation) -> DefaultGuard {
-        assert!(self.clock.set(sim.clone()).is_ok(), "a log belongs to one run");
-        dispatcher::set_default(&self.dispatch)
-    }
+struct Line {
+    names: Vec<String>,
+    /// Prints the spans, the target and the message.
+    rest: Format<Full, ()>,
 }
 
-/// True time, in seconds.
-struct SimulatedTime(Arc<OnceLock<Simulation>>);
-
-impl FormatTime for SimulatedTime {
-    fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
-        let true_ns = self.0.get().map_or(0, Simulation::true_ns);
-        write!(writer, "{}.{:09}", true_ns / 1_000_000_000, true_ns % 1_000_000_000)
+impl<S: Subscriber + for<'a> LookupSpan<'a>, N: for<'a> FormatFields<'a> + 'static> FormatEvent<S, N> for Line {
+    fn format_event(&self, context: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        let time = TimeHandle::try_current().map(|time| time.elapsed()).unwrap_or_default();
+        write!(writer, "{}.{:09} {:>5} ", time.as_secs(), time.subsec_nanos(), event.metadata().level())?;
+        // A task of `env` has a span with the same text, unless the filter hides it.
+        let outermost = context.event_scope().and_then(|spans| spans.from_root().next());
+        if outermost.is_none_or(|span| span.metadata().target() != SPAN_TARGET)
+            && let Some(task) = task::polled()
+            && let Some(name) = self.names.get(task.process.number() as usize)
+        {
+            write!(writer, "node{{name={name} incarnation={}}}: ", task.incarnation)?;
+        }
+        self.rest.format_event(context, writer, event)
     }
 }

@@ -20,6 +20,7 @@ use super::{costs::Counts, translate};
 use crate::{
     Handle, Observer, ProcessId, TraceStep,
     event::{Event, Stamp, SystemEvent},
+    task::outside_process,
 };
 
 /// Records the events of a simulated run.
@@ -70,6 +71,11 @@ impl<S: System> Recorder<S> {
 
     /// Records a fact that a process reports.
     pub fn fact(&self, handle: &Handle, fact: S::Fact) {
+        // The recorder keeps a copy, so that the process's heap does not depend on how long it does.
+        outside_process(|| self.record_fact(handle, fact.clone()));
+    }
+
+    fn record_fact(&self, handle: &Handle, fact: S::Fact) {
         let event = || SystemEvent {
             name: S::fact_name(&fact),
             digest: S::fact_digest(&fact),
@@ -97,10 +103,12 @@ impl<S: System> Recorder<S> {
 
     /// Records an event that a client reports. `name` and `digest` identify it in the trace.
     pub fn client(&self, handle: &Handle, name: &'static str, digest: u64, event: S::ClientEvent) {
-        let detail = self.detailed.then(|| Arc::new(event.clone()) as Arc<dyn Debug + Send + Sync>);
-        if let Some(at) = handle.record(SystemEvent { name, digest, detail }) {
-            self.events.record(node_id(handle.id()), handle.incarnation(), stamp(at), Body::Client(event));
-        }
+        outside_process(|| {
+            let detail = self.detailed.then(|| Arc::new(event.clone()) as Arc<dyn Debug + Send + Sync>);
+            if let Some(at) = handle.record(SystemEvent { name, digest, detail }) {
+                self.events.record(node_id(handle.id()), handle.incarnation(), stamp(at), Body::Client(event.clone()));
+            }
+        });
     }
 
     /// Records the frame of this step, if it has one.
@@ -118,7 +126,7 @@ impl<S: System> Recorder<S> {
 
     /// Records an event about a process that the run itself caused.
     pub fn simulator(&self, at: Stamp, process: ProcessId, incarnation: u32, event: SimulatorEvent) {
-        self.events.simulator(node_id(process), incarnation, stamp(at), event);
+        outside_process(|| self.events.simulator(node_id(process), incarnation, stamp(at), event));
     }
 }
 
@@ -185,6 +193,6 @@ impl<S: System> EventSink<S::Fact> for ProcessSink<S> {
 
 impl<S: System> failpoints::Observer for ProcessSink<S> {
     fn fired(&self, site: &'static failpoints::Site, _action: &failpoints::Action, _hit: u64) {
-        self.recorder.failpoint_fired(node_id(self.handle.id()), stamp(self.handle.stamp()), site);
+        outside_process(|| self.recorder.failpoint_fired(node_id(self.handle.id()), stamp(self.handle.stamp()), site));
     }
 }

@@ -76,7 +76,9 @@ impl ActiveFault {
     /// Why the fault has not changed anything so far, if the simulator knows that.
     fn idle(&self) -> Option<String> {
         match self {
-            ActiveFault::Network(guard) if guard.hits() == 0 => Some("it changed no message".to_owned()),
+            ActiveFault::Network(guard) if guard.hits() == 0 && !guard.blocks_sockets() => {
+                Some("it changed no message".to_owned())
+            }
             ActiveFault::Disk(guard) if guard.hits() == 0 => Some(format!("no call matched `{}`", guard.paths())),
             _ => None,
         }

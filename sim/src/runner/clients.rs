@@ -52,7 +52,8 @@ impl<'a, S: System> Clients<'a, S> {
     /// Whether they have finished without returning: they sent no request, and wait for no answer.
     pub(super) fn are_idle(&self) -> bool {
         let has_asked = self.activity().traffic.requests > self.before.traffic.requests;
-        !self.names.is_empty() && !has_asked && !self.are_waiting()
+        // The simulator does not see who waits on madsim's sockets.
+        !self.names.is_empty() && !self.runner.run.sim.core.uses_sockets() && !has_asked && !self.are_waiting()
     }
 
     /// Whether they waited for an answer during the run, and never got any.

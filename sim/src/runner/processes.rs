@@ -98,7 +98,8 @@ where
     }
 }
 
-/// Runs `main`. A request to stop ends it at once, as SIGTERM does without a handler, unless it `handles_stop`.
+/// Runs `main`. A request to stop ends it at once, as SIGTERM does without a handler, unless it `handles_stop` or
+/// has waited for Ctrl-C.
 pub(crate) async fn until_stopped(
     handle: Handle,
     main: impl Future<Output: Into<Exit>>,
@@ -109,7 +110,7 @@ pub(crate) async fn until_stopped(
         Either::Left((ended, _)) => return ended.into(),
         Either::Right(((), main)) => main,
     };
-    if handles_stop() { main.await.into() } else { Exit::Done }
+    if handles_stop() || handle.interrupt() { main.await.into() } else { Exit::Done }
 }
 
 /// Returns the generator of such a system's random plans.

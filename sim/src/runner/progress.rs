@@ -18,7 +18,10 @@ use harness::{
 };
 
 use super::{Runner, clients::Clients, knobs};
-use crate::{disk::DiskConfig, fabric::Link};
+use crate::{
+    disk::DiskConfig,
+    fabric::{Link, sockets::UNREACHABLE_STEPS},
+};
 
 /// The name that reports show in place of a checker.
 pub(crate) const CHECK: &str = "recovers";
@@ -64,14 +67,16 @@ impl<S: System> Runner<S> {
         }
     }
 
-    /// Completes a recording run with the tasks of the nodes.
-    pub(crate) fn record_tasks(&self) {
+    /// Completes a recording run with the tasks of the nodes, and the steps that cannot affect them.
+    pub(crate) fn complete_recording(&self) {
         let Some(tasks) = self.run.sim.core.task_names.get() else { return };
         let nodes: Vec<_> = self.run.plan.setup.nodes().iter().map(|name| self.id(name)).collect();
         let tasks = tasks.lock();
         let mut names: Vec<_> = tasks.iter().filter(|it| nodes.contains(&it.1)).map(|it| it.0.to_owned()).collect();
         names.dedup();
-        self.run.recorder.with_targets(|recording| recording.tasks = names);
+        let useless = UNREACHABLE_STEPS.iter().filter(|_| self.run.sim.core.uses_only_sockets());
+        let useless = useless.map(|kind| (*kind).to_owned()).collect();
+        self.run.recorder.with_targets(|recording| (recording.tasks, recording.useless_steps) = (names, useless));
     }
 }
 
@@ -116,7 +121,7 @@ pub(crate) async fn converge<S: System>(runner: &Runner<S>, has_all_checks: bool
     // Both ends of a forgotten connection must notice it before the checkers finish.
     let forgets = runner.run.plan.steps.iter().any(|step| step.action.kind() == "forget");
     runner.run.sim.sleep(if forgets { SILENCE_MAX + QUIET } else { QUIET }).await;
-    runner.record_tasks();
+    runner.complete_recording();
     // A system without checkers tests only that no process fails.
     if runner.run.recorder.tallies().is_empty() {
         return Ok(());

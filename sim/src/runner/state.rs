@@ -24,6 +24,7 @@ use crate::{
     Exit, Handle, ProcessId,
     disk::CrashKeep,
     run::{Run, Steps},
+    task::outside_process,
 };
 
 /// The name of the process that sends admin commands, if a system has one. No fault reaches it.
@@ -125,7 +126,7 @@ impl<S: System> Runner<S> {
             if !S::MANAGES_PROCESSES {
                 machine.excuse_injected_errors();
             }
-            let started = SimulatorEvent::ProcessStarted { release: machine.release().into() };
+            let started = outside_process(|| SimulatorEvent::ProcessStarted { release: machine.release().into() });
             recorder.simulator(handle.stamp(), handle.id(), handle.incarnation(), started);
 
             let (span, machine) = (handle.span(), machine.clone());

@@ -11,4 +11,5 @@ mod outcome;
 mod raft;
 mod runner;
 mod script;
+mod with_tokio;
 mod world;

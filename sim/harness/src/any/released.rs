@@ -83,7 +83,9 @@ impl<S: System> Backend for ReleasedBackend<S> {
         // `External::summary` has no parameter for the evidence, and expects it among the failpoint counts.
         let mut coverage = coverage.clone();
         evidence.write(&mut coverage.points_reached);
-        external::for_system::<S>().summary(setup.setup::<S>(), &coverage)
+        let mut lines = external::for_system::<S>().summary(setup.setup::<S>(), &coverage);
+        lines.extend(evidence.unreachable_steps().map(|term| format!("not checked: {}", term.plain_words())));
+        lines
     }
 
     fn used_files(&self, result: &RunResult) -> Vec<String> {

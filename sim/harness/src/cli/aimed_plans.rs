@@ -1,15 +1,12 @@
 //! Generates the plans of a Rust system whose faults are [aimed](crate::aiming), after one recording run in a worker.
 
-use std::{
-    ops::ControlFlow,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use crate::{
     RunOptions,
     aiming::{self, Recording},
     any::{AnyPlan, AnyPlanner, AnySystem, AnyUnplanned},
-    cli::{auxiliary_runs, output, run::PoolArgs, worker::Job},
+    cli::{auxiliary_runs, output},
     verdict::Class,
 };
 
@@ -55,15 +52,7 @@ fn record(plan: &AnyPlan) -> Result<Recorded, String> {
     }
 
     let options = RunOptions { log: Some(aiming::LOG_FILTER.to_owned()), without_hash: true, ..RunOptions::default() };
-    let mut result = None;
-    PoolArgs::one_worker(auxiliary_runs::requested_limit())
-        .pool(system)
-        .run(std::iter::once(Job { options, ..Job::single(plan) }), |done| {
-            result = Some(done.result);
-            ControlFlow::Continue(())
-        })
-        .map_err(|error| format!("cannot start a worker: {error}"))?;
-    let result = result.ok_or("the run was interrupted")?;
+    let result = auxiliary_runs::in_worker(system, plan.to_string(), options, auxiliary_runs::requested_limit());
     let class = result.verdict.class;
     if class == Class::Harness {
         return Err(result.verdict.detail);

@@ -1,9 +1,45 @@
-//! The real-time limit of the runs that a command performs outside its workers, to generate plans or to explain a
-//! failure. The released interfaces that start them take no options, so the limit comes from the process's arguments.
+//! The runs that a command performs outside its main pool, to generate plans or to explain a failure. The released
+//! interfaces that start them take no options, so their real-time limit comes from the process's arguments.
 
-use std::time::Duration;
+use std::{
+    ops::ControlFlow,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
-use crate::{System, plan::Nanos};
+use super::{run::PoolArgs, worker::Job};
+use crate::{RunOptions, System, any::AnySystem, plan::Nanos, result::RunResult};
+
+/// Whether this process executes a command, and so can start workers. A test that calls the library cannot.
+static CAN_START_WORKERS: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn allow_workers() {
+    CAN_START_WORKERS.store(true, Relaxed);
+}
+
+/// Whether a run of this system should use [`in_worker`], because it would differ in this process.
+pub(crate) fn needs_worker(system: &AnySystem) -> bool {
+    system.forks_runs && CAN_START_WORKERS.load(Relaxed)
+}
+
+/// Runs the text of a plan once, in a new worker.
+pub(crate) fn in_worker(
+    system: &'static AnySystem,
+    plan: String,
+    options: RunOptions,
+    limit: Option<Nanos>,
+) -> RunResult {
+    let mut result = RunResult::harness("worker", "the run was interrupted");
+    let job = Job { number: 0, plan, options, limit: None };
+    let started = PoolArgs::one_worker(limit).pool(system).run(std::iter::once(job), |done| {
+        result = done.result;
+        ControlFlow::Continue(())
+    });
+    match started {
+        Ok(()) => result,
+        Err(error) => RunResult::harness("worker", format!("cannot start a worker: {error}")),
+    }
+}
 
 /// Returns the real time that an auxiliary run may take. `--run-timeout` only raises it, because a recording run can
 /// take much longer than the plans for which the user chose that timeout.

@@ -2,7 +2,10 @@
 //!
 //! A worker reads jobs from standard input and writes replies to standard output, as one line of JSON each. It exits
 //! when its input ends, when its parent exits, and after any panic, because a panic may leak memory. Its address space
-//! is limited, so that a run which allocates endlessly harms no other process.
+//! is limited, so that a run which allocates endlessly harms no other process. For a Rust system, it [forks](fork) a
+//! child for each run.
+
+mod fork;
 
 use std::{
     any::Any,
@@ -18,6 +21,8 @@ use anyhow::Context as _;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setrlimit};
 use serde::{Deserialize, Serialize};
 
+pub use self::fork::OwnProcess;
+pub(super) use self::fork::{can_fix_addresses, with_fixed_addresses};
 use crate::{
     any::{AnyPlan, Systems},
     cli::{exit, invocation},
@@ -116,28 +121,38 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
         // The test runner has printed a heading, which belongs to no run.
         writeln!(std::io::stdout(), "\n{STARTED}")?;
     }
+    let named = systems.iter().find(|system| Some(system.name) == args.tests.as_deref());
+    let forks_runs = named.unwrap_or(systems.first()).forks_runs;
     for line in std::io::stdin().lock().lines() {
         let job: Job = serde_json::from_str(&line?)?;
-        let caught = catch_unwind(AssertUnwindSafe(|| run_job(systems, &job)));
-        let panicked = caught.is_err();
-        let result = caught.unwrap_or_else(|panic| {
-            RunResult::harness(
-                "run-panics",
-                format!("the run panicked outside of any process: {}", panic_message(&*panic)),
-            )
-        });
-
-        let reply = Reply { number: job.number, result, resident_bytes: resident_bytes(), panicked };
+        let mut panicked = false;
+        let mut reply = || reply_to(systems, &job, &mut panicked);
+        let line = if forks_runs { OwnProcess { limit: job.limit }.run(reply)? } else { reply() };
+        // The run may have printed an incomplete line.
         let mut out = std::io::stdout().lock();
-        let line =
-            if reply.result.state.is_some() { large_value_to_json(&reply) } else { serde_json::to_string(&reply)? };
-        writeln!(out, "{line}")?;
+        writeln!(out, "\n{line}")?;
         out.flush()?;
         if panicked {
             break;
         }
     }
     Ok(exit::PASSED)
+}
+
+/// Runs a job, and returns the [`Reply`] as JSON.
+fn reply_to(systems: Systems, job: &Job, panicked: &mut bool) -> String {
+    let caught = catch_unwind(AssertUnwindSafe(|| run_job(systems, job)));
+    *panicked = caught.is_err();
+    let result = caught.unwrap_or_else(|panic| {
+        RunResult::harness("run-panics", format!("the run panicked outside of any process: {}", panic_message(&*panic)))
+    });
+    // The memory of a child ends with it.
+    let resident_bytes = if OwnProcess::current().is_some() { 0 } else { resident_bytes() };
+    let reply = Reply { number: job.number, result, resident_bytes, panicked: *panicked };
+    match reply.result.state {
+        Some(_) => large_value_to_json(&reply),
+        None => serde_json::to_string(&reply).expect("a reply is plain data"),
+    }
 }
 
 /// Parses a job's plan and runs it. A plan that does not parse gives a result without a verdict.

@@ -64,6 +64,7 @@ impl Menu {
     pub(crate) fn add_recording<S: System>(&mut self, recording: &Recording, setup: &S::Setup) {
         targets::add_sightings(&mut self.targets, &recording.targets, &setup.endpoints(), setup.nodes().len());
         self.tasks = recording.tasks.iter().filter(|name| !name.is_empty()).cloned().collect();
+        self.kinds.retain(|kind| !recording.useless_steps.iter().any(|useless| useless == kind));
         self.active_for = recording.targets.iter().map(|target| Nanos(target.last_ns)).max();
         if recording.makes_progress {
             self.recovers_within.get_or_insert(RECOVERY_LIMIT);

@@ -12,6 +12,7 @@ use crate::{
     scenario::GenerateOptions,
     verdict::Verdict,
 };
+use crate::{cli::auxiliary_runs, result::RunResult};
 
 /// Says where a search for a historic bug starts, when it gives up, and which failures count as finding the bug.
 #[derive(PartialEq, Eq)]
@@ -144,7 +145,7 @@ fn run_with_each_defect(plan: &AnyPlan, defects: &[String]) -> anyhow::Result<Ve
             continue;
         }
         let plan = AnyPlan { defects: vec![defect.clone()], ..plan.clone() };
-        let (result, cpu_seconds) = with_cpu_seconds(|| plan.system.backend.run(&plan, &RunOptions::default(), None))?;
+        let (result, cpu_seconds) = with_cpu_seconds(|| run(&plan, RunOptions::default()))?;
         runs.push(Tried { verdict: result.verdict, cpu_seconds });
     }
     Ok(runs)
@@ -153,16 +154,21 @@ fn run_with_each_defect(plan: &AnyPlan, defects: &[String]) -> anyhow::Result<Ve
 /// Whether a plan that enables no defect still ends in a violation, so that a defect cannot be blamed for its failure.
 /// The plan runs with its own random numbers, and then up to [`CONTROLS`] times with different ones.
 fn any_control_fails(plan: &AnyPlan) -> bool {
-    (0..=CONTROLS).any(|control| {
-        let result = plan.system.backend.run(plan, &with_other_details(control), None);
-        result.verdict.class.is_violation()
-    })
+    (0..=CONTROLS).any(|control| run(plan, with_other_details(control)).verdict.class.is_violation())
+}
+
+fn run(plan: &AnyPlan, options: RunOptions) -> RunResult {
+    if auxiliary_runs::needs_worker(plan.system) {
+        return auxiliary_runs::in_worker(plan.system, plan.to_string(), options, None);
+    }
+    plan.system.backend.run(plan, &options, None)
 }
 
 /// Calls a function, and returns its result together with the CPU seconds that it took. Unlike [`meter::timed`], this
 /// does not round up, so the times of many short runs can be added.
 fn with_cpu_seconds<T>(run: impl FnOnce() -> T) -> anyhow::Result<(T, f64)> {
-    let before = meter::cpu_seconds()?;
+    let seconds = || anyhow::Ok(meter::cpu_seconds()? + meter::cpu_seconds_of_children()?);
+    let before = seconds()?;
     let result = run();
-    Ok((result, meter::cpu_seconds()? - before))
+    Ok((result, seconds()? - before))
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::Totals;
 use crate::{
     any::{AnyPlan, AnySystem},
+    evidence::Term,
     run::{LeftOut, Target},
 };
 
@@ -75,7 +76,11 @@ pub fn find(system: &AnySystem, setup: Option<&AnyPlan>, totals: &Totals) -> Vec
         unreached.dedup();
         for name in unreached {
             let omitted = left_out.iter().find(|omitted| omitted.target == target && omitted.name == name);
-            gaps.push(Gap { target, name: name.to_owned(), reason: omitted.map(|omitted| omitted.reason) });
+            let mut unreachable = totals.evidence.unreachable_steps().flat_map(Term::unreachable_steps);
+            let is_unreachable = target == Target::Step && unreachable.any(|step| step == name);
+            let reason =
+                omitted.map(|it| it.reason).or(is_unreachable.then_some("it cannot reach the system's sockets"));
+            gaps.push(Gap { target, name: name.to_owned(), reason });
         }
     }
     gaps

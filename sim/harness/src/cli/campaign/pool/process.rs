@@ -7,6 +7,7 @@ use std::{
     io::{BufRead, BufReader, Read, Write},
     os::unix::process::CommandExt,
     process::{Child, ChildStderr, ChildStdin, Command, ExitStatus, Stdio},
+    string::FromUtf8Error,
     sync::{Arc, Mutex, PoisonError, mpsc},
     thread::JoinHandle,
 };
@@ -37,13 +38,18 @@ pub(super) struct Worker {
 impl Worker {
     /// Starts a worker process with the pool's settings, and the threads that read its output.
     pub(super) fn spawn(pool: &Pool) -> std::io::Result<Self> {
-        let mut child = worker_command(pool)?.spawn()?;
+        let mut command = worker_command(pool)?;
+        let mut spawn = || command.spawn();
+        let mut child = if pool.system.forks_runs { worker::with_fixed_addresses(spawn) } else { spawn() }?;
         let stdout = child.stdout.take().expect("standard output is a pipe");
         let stderr = child.stderr.take().expect("standard error is a pipe");
 
         let (sender, stdout_lines) = mpsc::channel();
         std::thread::spawn(move || {
-            let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
+            // A run may print any bytes.
+            let lines = BufReader::new(stdout).split(b'\n').map_while(Result::ok).filter(|line| !line.is_empty());
+            let lossy = |error: FromUtf8Error| String::from_utf8_lossy(error.as_bytes()).into_owned();
+            let mut lines = lines.map(|line| String::from_utf8(line).unwrap_or_else(lossy));
             if invocation::SelectedTest::current().is_some() {
                 lines.find(|line| line == worker::STARTED);
             }

@@ -1,7 +1,10 @@
 //! Compares two runs of the same job, and combines them into one result.
 
 use super::{FinishedJob, NOT_REPEATABLE, REAL_TIME_LIMIT_CHECKS, UNCONFIRMED_NOTE, is_failure};
-use crate::{result::RunResult, run::RUN_TIMEOUT, verdict::Class};
+use crate::{cli::worker, result::RunResult, run::RUN_TIMEOUT, verdict::Class};
+
+const RANDOM_ADDRESSES: &str = "\nthis host forbids turning off address randomisation, which some hashers of Rust nodes \
+                                depend on; in Docker, use `--security-opt seccomp=unconfined`";
 
 /// Combines the results of a job that first failed with trace hashing off, and was then repeated with hashing on.
 /// Returns the hashed result if the verdicts agree, or if that result already says that the run does not repeat.
@@ -67,8 +70,11 @@ fn without_verdict(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     } else {
         (NOT_REPEATABLE, "a run gave another outcome in a fresh process")
     };
-    let detail =
+    let mut detail =
         format!("{problem}\nfirst:  {}\nsecond: {}", describe_outcome(&first.result), describe_outcome(&second.result));
+    if !has_timed_out && !worker::can_fix_addresses() {
+        detail += RANDOM_ADDRESSES;
+    }
 
     let mut result = RunResult::harness(check, detail);
     if !has_timed_out {

@@ -1,0 +1,138 @@
+//! Sees the polls of the tasks that a process spawns through madsim-tokio.
+//!
+//! madsim has no hook for polls, but it enters a `tracing` span around each. So every simulation has this subscriber,
+//! which takes those spans, and passes everything else on to the run's log or the user's own subscriber.
+
+use std::cell::Cell;
+
+use tracing::{
+    Dispatch, Event, Metadata, Subscriber, dispatcher,
+    level_filters::LevelFilter,
+    span::{Attributes, Id, Record},
+    subscriber::{DefaultGuard, Interest},
+};
+use tracing_core::span::Current;
+
+use super::{TaskId, outside_process};
+use crate::{entropy, process::ProcessId};
+
+/// The target of madsim's spans for nodes and tasks. Its events speak of nodes that mean nothing to users.
+const EXECUTOR: &str = "madsim::sim::task";
+
+/// The target of the spans of `madsim::fs`.
+const FILES: &str = "madsim::sim::fs";
+
+/// The highest 16 bits in the id of a task's span. The others hold its process and its incarnation.
+const TASK_MARK: u64 = 0xffff;
+
+thread_local! {
+    static SPAWNS_OWN_TASK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Subscribes on this thread until the guard is dropped. Without a `log`, the current subscriber gets the log lines.
+pub(crate) fn subscribe(log: Option<Dispatch>) -> DefaultGuard {
+    let log = log.unwrap_or_else(|| dispatcher::get_default(Dispatch::clone));
+    dispatcher::set_default(&Dispatch::new(TaskSpans { log }))
+}
+
+/// Calls `spawn`, whose task needs no span, because it announces its polls itself or belongs to no process.
+pub(crate) fn without_span<T>(spawn: impl FnOnce() -> T) -> T {
+    let before = SPAWNS_OWN_TASK.replace(true);
+    let spawned = spawn();
+    SPAWNS_OWN_TASK.set(before);
+    spawned
+}
+
+struct TaskSpans {
+    log: Dispatch,
+}
+
+fn task_of(span: &Id) -> Option<TaskId> {
+    let bits = span.into_u64();
+    (bits >> 48 == TASK_MARK).then(|| TaskId {
+        process: ProcessId::from_index(usize::from((bits >> 32) as u16)),
+        incarnation: bits as u32,
+        name: "",
+    })
+}
+
+impl TaskSpans {
+    fn forward(&self, span: &Id, call: impl FnOnce(&Dispatch)) {
+        if task_of(span).is_none() {
+            outside_process(|| call(&self.log));
+        }
+    }
+}
+
+impl Subscriber for TaskSpans {
+    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
+        match metadata.target() {
+            EXECUTOR | FILES if metadata.is_span() => Interest::sometimes(),
+            EXECUTOR => Interest::never(),
+            _ => outside_process(|| self.log.register_callsite(metadata)),
+        }
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        // The log is registered too, and adds its own level.
+        Some(LevelFilter::INFO)
+    }
+
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        match metadata.target() {
+            EXECUTOR => metadata.name() == "task" && !SPAWNS_OWN_TASK.get() && super::polled().is_some(),
+            FILES => {
+                entropy::refuse_madsim_fs();
+                false
+            }
+            _ => outside_process(|| self.log.enabled(metadata)),
+        }
+    }
+
+    fn new_span(&self, span: &Attributes<'_>) -> Id {
+        match super::polled().filter(|_| span.metadata().target() == EXECUTOR) {
+            Some(TaskId { process, incarnation, .. }) => {
+                Id::from_u64(TASK_MARK << 48 | u64::from(process.number()) << 32 | u64::from(incarnation))
+            }
+            None => outside_process(|| self.log.new_span(span)),
+        }
+    }
+
+    fn enter(&self, span: &Id) {
+        match task_of(span) {
+            Some(task) => super::enter(task),
+            None => outside_process(|| self.log.enter(span)),
+        }
+    }
+
+    fn exit(&self, span: &Id) {
+        match task_of(span) {
+            Some(_) => super::leave(),
+            None => outside_process(|| self.log.exit(span)),
+        }
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        outside_process(|| self.log.event(event));
+    }
+
+    fn record(&self, span: &Id, values: &Record<'_>) {
+        self.forward(span, |log| log.record(span, values));
+    }
+
+    fn record_follows_from(&self, span: &Id, follows: &Id) {
+        self.forward(span, |log| log.record_follows_from(span, follows));
+    }
+
+    fn clone_span(&self, span: &Id) -> Id {
+        if task_of(span).is_some() { span.clone() } else { outside_process(|| self.log.clone_span(span)) }
+    }
+
+    fn try_close(&self, span: Id) -> bool {
+        task_of(&span).is_none() && outside_process(|| self.log.try_close(span))
+    }
+
+    fn current_span(&self) -> Current {
+        outside_process(|| self.log.current_span())
+    }
+}
