@@ -7,7 +7,12 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use madsim::{Config, plugin::Simulator, rand::GlobalRng, task::NodeId, time::TimeHandle};
 
-use crate::{event::Cause, event_queue::QueuedEvent, panics, simulation::Core};
+use crate::{
+    event::Cause,
+    event_queue::QueuedEvent,
+    panics::{self, Panic},
+    simulation::Core,
+};
 
 /// The plugin.
 #[derive(Default)]
@@ -28,8 +33,11 @@ impl Simulator for Kills {
         // If the simulator has killed the node, its incarnation has already ended.
         if let Some(core) = self.0.get().and_then(Weak::upgrade)
             && let Some((process, incarnation)) = core.running_on(node)
-            && let Some(panics::Panic { message, location }) = panics::take_last()
         {
+            // `resume_unwind` bypasses the panic hook.
+            let unknown =
+                || Panic { message: "a task unwound, or killed its node".into(), location: "unknown place".into() };
+            let Panic { message, location } = panics::take_last().unwrap_or_else(unknown);
             // madsim holds its locks during this call.
             let end = move || process.end(&incarnation, Cause::Panicked { message, location });
             core.queue.push(core.queue.now_ns(), QueuedEvent::Call(Box::new(end)));

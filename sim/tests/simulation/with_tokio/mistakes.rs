@@ -16,6 +16,7 @@ fn a_panic_in_a_task_fails_its_process() {
         let _ = spawn(async { panic!("applied is ahead") }).await;
     }
     with_task(panics).test_command(RUN, 1, "process `server` panicked at");
+    with_task(|_| async { std::panic::resume_unwind(Box::new(())) }).test_command(RUN, 1, "a task unwound");
 
     async fn catches(_: Env<Fact>) {
         assert!(std::panic::catch_unwind(|| panic!("caught")).is_err());
