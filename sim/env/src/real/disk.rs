@@ -27,10 +27,15 @@ struct RealFile {
 }
 
 impl RealDisk {
-    /// The tree below `root`. The directory is created if it is missing.
+    /// The tree below `root`. The directory is created if it is missing, and then survives a power loss.
     #[expect(clippy::disallowed_methods, reason = "this is the real disk")]
     pub(super) fn new(root: &Path) -> io::Result<RealDisk> {
+        let absolute = std::path::absolute(root).unwrap_or_default();
+        let missing: Vec<&Path> = absolute.ancestors().take_while(|directory| !directory.exists()).collect();
         fs::create_dir_all(root)?;
+        for parent in missing.into_iter().filter_map(Path::parent) {
+            fs::File::open(parent)?.sync_all()?;
+        }
         Ok(RealDisk { root: root.to_owned() })
     }
 
