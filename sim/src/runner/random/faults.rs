@@ -189,11 +189,18 @@ fn filter(it: &mut Episode<'_>) -> Steps {
     one(Action::Filter { action, message, from, to, delay, count, lasting: Some(it.lasting) })
 }
 
-/// The drift is within the 500 ppm that NTP corrects.
+/// The drift is within the 500 ppm that NTP corrects. Systems rely on clocks where messages are missing, so the node is
+/// often cut off first.
 fn clock(it: &mut Episode<'_>) -> Steps {
     let jump = time(it.stream, Nanos::millis(1), Nanos::secs(60)).0 as i64 * one_of(it.stream, &[-1, 1]);
     let drift_ppm = it.stream.range(0..=1_000) as i64 - 500;
-    one(Action::Clock { node: it.node(), drift_ppm, wall_step: SignedNanos(jump) })
+    let wall_step = SignedNanos(jump);
+    if it.menu.has("partition") && it.menu.nodes.len() > 1 && it.stream.ratio(1, 2) {
+        let (mut steps, after) = (partition(it), time(it.stream, Nanos(it.lasting.0 / 64), Nanos(it.lasting.0 / 2)));
+        steps.push((after, Action::Clock { node: it.same_node(), drift_ppm, wall_step }));
+        return steps;
+    }
+    one(Action::Clock { node: it.node(), drift_ppm, wall_step })
 }
 
 fn disk_fault(it: &mut Episode<'_>) -> Steps {
