@@ -18,7 +18,7 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 /// The files that may have global state: programs, and code that changes the whole process, such as
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` and
 /// `sharing.rs` keep results that are the same whichever run has made them.
-const GLOBAL_STATE: [&str; 18] = [
+const GLOBAL_STATE: [&str; 23] = [
     "sim/src/cluster/commands.rs",
     "sim/src/cluster/system.rs",
     "sim/src/allocator.rs",
@@ -37,6 +37,12 @@ const GLOBAL_STATE: [&str; 18] = [
     "sim/shim/src/counter/scratch.rs",
     "sim/shim/src/frames.rs",
     "sim/src/entropy.rs",
+    // These answer calls that have no argument for a run, such as `malloc`, `clock_gettime` and signal handlers.
+    "sim/src/clock/std_time.rs",
+    "sim/src/heap.rs",
+    "sim/src/task.rs",
+    "sim/src/task/spans.rs",
+    "sim/src/world/watched.rs",
     "sim/src/panics.rs",
 ];
 

@@ -1,8 +1,8 @@
 //! Makes `SystemTime` and `Instant` follow the clock of the process that runs.
 //!
 //! madsim defines `clock_gettime`, and answers with two origins plus true time. Its timers use the same origins. So
-//! this module moves the origins before each poll, which keeps `Instant::now` and `sleep_until` consistent. madsim has no
-//! API for that, so the module writes to its private fields. Cargo.toml pins the version, and [`begin`] checks them.
+//! this module moves the origins before each poll, which keeps `Instant::now` and `sleep_until` consistent. madsim has
+//! no API for that, so the module writes to its private fields. Cargo.toml pins the version, and [`begin`] checks them.
 //!
 //! Unlike `Env::now`, `Instant` has the same origin in all processes, because they share globals that may hold one.
 #![allow(unsafe_code)]

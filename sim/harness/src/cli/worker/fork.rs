@@ -1,7 +1,7 @@
 //! Gives each run a process of its own, with fresh globals and the same addresses.
 //!
-//! Libraries keep counters in globals, and seed their hashers from addresses. So a worker runs no plan itself, but forks
-//! a child for each, and the pool starts workers without address randomisation.
+//! Libraries keep counters in globals, and seed their hashers from addresses. So a worker runs no plan itself, but
+//! forks a child for each, and the pool starts workers without address randomisation.
 #![allow(unsafe_code)]
 
 use std::{
