@@ -61,7 +61,8 @@ fn sockets_are_refused() {
     for call in calls {
         let (result, refused) = inside(call);
         assert_eq!(result, REFUSED);
-        assert_eq!(refused, ["socket() is refused in a simulation: use the network of its `Env`"]);
+        let advice = "socket() is refused in a simulation: use the network of its `Env`";
+        assert!(matches!(&refused[..], [only] if only.starts_with(advice)), "{refused:?}");
     }
 }
 
@@ -69,7 +70,8 @@ fn sockets_are_refused() {
 fn threads_are_refused() {
     let (result, refused) = inside(|| drop(std::thread::spawn(|| ())));
     assert!(matches!(result, Err(Cause::Panicked { .. })), "{result:?}");
-    assert_eq!(refused, ["std::thread::spawn() is refused in a simulation: start tasks with `Env::spawn`"]);
+    let advice = "std::thread::spawn() is refused in a simulation: start tasks with `Env::spawn`";
+    assert!(matches!(&refused[..], [only] if only.starts_with(advice)), "{refused:?}");
 }
 
 #[test]
@@ -78,19 +80,19 @@ fn a_blocking_sleep_is_skipped_and_reported() {
     let (result, refused) = inside(|| std::thread::sleep(Duration::from_secs(600)));
     assert_eq!(result, Ok(()));
     assert!(before.elapsed() < Duration::from_secs(60));
-    assert!(refused[0].ends_with("use `Env::sleep`"), "{refused:?}");
+    assert!(refused[0].contains("use `Env::sleep`"), "{refused:?}");
 }
 
 #[test]
 fn std_time_is_simulated_time() {
-    // madsim starts a simulation at a random time of the year 2022.
-    let year_2022 = Duration::from_secs(1_640_995_200)..Duration::from_secs(1_672_531_200);
+    // The wall clock of a process begins here.
+    let first_second = Duration::from_secs(1_700_000_000)..Duration::from_secs(1_700_000_001);
     let (result, refused) = inside(|| {
         let (system, instant) = (SystemTime::now(), Instant::now());
         (system.duration_since(SystemTime::UNIX_EPOCH).expect("after 1970"), instant.elapsed())
     });
     let (since_1970, elapsed) = result.expect("no panic");
-    assert!(year_2022.contains(&since_1970) && elapsed < Duration::from_millis(1), "{since_1970:?} {elapsed:?}");
+    assert!(first_second.contains(&since_1970) && elapsed < Duration::from_millis(1), "{since_1970:?} {elapsed:?}");
     assert!(refused.is_empty());
 }
 

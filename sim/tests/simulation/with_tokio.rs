@@ -1,6 +1,6 @@
 //! Tests code that is written for tokio. madsim-tokio only re-exports `madsim` and `tokio`, so the tests use those.
 
-#![expect(clippy::disallowed_methods, clippy::disallowed_macros, reason = "the nodes do what users' code does")]
+#![expect(clippy::disallowed_methods, reason = "the nodes do what users' code does")]
 
 #[path = "with_tokio/mistakes.rs"]
 mod mistakes;
