@@ -37,7 +37,7 @@ pub mod unsafe_recovery;
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use failpoints::{defect, point};
+use failpoints::{defect, mark, point};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -163,7 +163,13 @@ impl Store {
 
     async fn start_and_report(env: Env, options: Options, limits: QueueLimits) -> Result<Store, Error> {
         let release = Text::from(options.release.clone());
-        let result = Store::open(env.clone(), options, limits).await;
+        let (pd, address) = (options.pd.clone(), options.address.clone());
+        let mut result = Store::open(env.clone(), options, limits).await;
+        // A release that must not read the files cannot register with the store's id, and so learn of its removal.
+        if result.as_ref().is_err_and(|error| error.refused_format().is_some() || error.is_release_refused()) {
+            let pd = pd::Client::at(&env, &pd, pd::ClientOptions::default());
+            result = check_membership(&env, &pd, &address).await.and(result);
+        }
         result.inspect_err(|error| report(&env, release, error))
     }
 
@@ -434,6 +440,22 @@ async fn check_admission(env: &Env, pd: &pd::Client, options: &Options) -> Resul
             },
         }
     }
+}
+
+/// Fails as a retired store does, if the store has data although the cluster has no member at its address.
+async fn check_membership(env: &Env, pd: &pd::Client, address: &str) -> Result<(), Error> {
+    if !matches!(env.disk.stat("engine").await, Ok(Some(_))) {
+        return Ok(());
+    }
+    let stores = retry(env, || pd.all_stores()).await?;
+    let is_member =
+        |store: &placement::Store| store.address == address && store.state != placement::StoreState::Tombstone as i32;
+    if stores.is_empty() || stores.iter().any(is_member) {
+        return Ok(());
+    }
+    mark!(env.points, site::REMOVED_STORE_CANNOT_READ_ITS_FILES);
+    let detail = format!("no store at {address} belongs to the cluster, and this release must not read its files");
+    Err(Error::Placement(pd::Error::Refused(detail, Reason::StoreTombstone)))
 }
 
 /// Reads the store's identity. A new store gets its id from the placement driver.

@@ -220,7 +220,7 @@ impl Driver {
                 found.ok_or_else(|| (Reason::RegionNotFound, "no known region holds the key".into()))
             }
             Ask::GetRegionById(request) => self.region_by_id(request.id),
-            Ask::Outdated(request) => Ok(self.outdated(&request.regions)),
+            Ask::Outdated(request) => Ok(self.outdated(&request.regions, now)),
             Ask::AskSplit(request) => self.ask_split(&request),
             Ask::Merge(request) => self.merge(request, now),
             Ask::ReportSplit(report) => {

@@ -3,8 +3,8 @@
 //! A release must be able to run beside the releases of the other stores, and it must be able to
 //! read the store's directory. The directory may hold files of every release that the store has
 //! ever run. PD therefore checks the whole history: two rollbacks may each be allowed, and yet the
-//! last release could not read files of the first. This protects only members of the cluster: PD
-//! ignores the history of a store that was removed.
+//! last release could not read files of the first. This protects only members of the cluster: a
+//! removed store with an unsuitable release retires by itself.
 
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 

@@ -19,6 +19,8 @@ failpoints::sites! {
         REGION_WAS_SPLIT_OFF: Mark = "region-was-split-off";
         /// A peer asks about a region that no leader has reported since the split that made it.
         REGION_WAS_NEVER_REPORTED: Mark = "region-was-never-reported";
+        /// A region hibernates, and the store of its leader is disconnected.
+        HIBERNATED_LEADER_IS_DISCONNECTED: Mark = "hibernated-leader-is-disconnected";
         /// An offline store seems to be empty, but the records of the regions may be outdated.
         DRAINED_BY_OLD_RECORDS: Mark = "drained-by-old-records";
         /// The record of a tombstone store stays, because an unknown region may have a peer there.

@@ -155,6 +155,8 @@ failpoints::sites! {
         NEW_PEER_HIDES_A_TOMBSTONE: Mark = "new-peer-hides-a-tombstone";
         /// A snapshot replaces a region by a smaller one.
         SNAPSHOT_SHRINKS_A_REGION: Mark = "snapshot-shrinks-a-region";
+        /// A removed store starts as a release that cannot read its files, or that the placement driver refuses.
+        REMOVED_STORE_CANNOT_READ_ITS_FILES: Mark = "removed-store-cannot-read-its-files";
 
         /// A learner that is to become force leader has not got all votes in time.
         LEARNER_GOT_NO_VOTE: Mark = "learner-got-no-vote";

@@ -4,8 +4,9 @@ use failpoints::mark;
 
 use super::{Driver, Refused, located};
 use crate::{
+    env::Instant,
     pd::site,
-    region::RegionId,
+    region::{Peer, RegionId},
     wire::placement::{Answer, Ids, Reason, Version},
 };
 
@@ -36,13 +37,19 @@ impl Driver {
         }
     }
 
-    /// Returns those of the given regions that have changed since the given epoch. Leaves out
-    /// regions that PD is not certain about.
-    pub(super) fn outdated(&self, regions: &[Version]) -> Answer {
+    /// Returns those of the given regions that have changed since the given epoch, or whose leader is on a disconnected
+    /// store. Leaves out regions that PD is not certain about.
+    pub(super) fn outdated(&self, regions: &[Version], now: Instant) -> Answer {
+        // Only a leader can replace the replicas of such a store, and a store that hangs breaks no connection.
+        let is_disconnected = |leader: Peer| {
+            self.stores.get(leader.store).is_ok_and(|entry| entry.silence(now) >= self.options.store_disconnected)
+        };
         let is_outdated = |named: &&Version| match self.regions.get(named.id) {
             Some(info) => {
                 let (newest, named) = (info.region.epoch, named.epoch);
-                newest.conf_ver > named.conf_ver || newest.version > named.version
+                let needs_leader = info.leader.is_some_and(is_disconnected);
+                mark!(self.points, site::HIBERNATED_LEADER_IS_DISCONNECTED, needs_leader);
+                newest.conf_ver > named.conf_ver || newest.version > named.version || needs_leader
             }
             None => self.regions.have_leaders(),
         };

@@ -6,7 +6,8 @@
 //! Every message and every request wakes a peer. A leader that wakes up sends a heartbeat, which
 //! wakes its followers. A follower that wakes up alone campaigns after its election timeout, which
 //! wakes the other peers. If the region woke up and changed without a hibernated peer, the store
-//! learns that from the placement driver, which it asks from time to time.
+//! learns that from the placement driver, which it asks from time to time. It also learns there
+//! that the leader's store has fallen silent.
 //!
 //! Heartbeats and their responses do not keep a region awake. A response shows that the follower is
 //! awake, so a hibernated leader asks it to hibernate again.

@@ -55,7 +55,7 @@ fn peers_on(view: &View<'_>, store: StoreId) -> u64 {
     view.regions.values().filter(|region| region.peer_on(store).is_some()).count() as u64
 }
 
-/// A leader notices a hung disk only when it writes.
+/// A leader notices a hung disk only when it writes. A hibernated region notices a partition only at its next request.
 pub(super) fn elections(view: &View<'_>) -> Vec<Job> {
     let needs_election = |region: &Region| {
         let nodes = || region.peers.iter().filter_map(|peer| view.node_of(peer));
@@ -63,8 +63,12 @@ pub(super) fn elections(view: &View<'_>) -> Vec<Job> {
             let leads = view.context.processes().replica(node, region.id).is_some_and(|replica| replica.leads);
             leads && view.context.health().disk_hangs(node) && !log(view, node, region.id).waits_for_disk
         };
+        let replica = |node| view.context.processes().replica(node, region.id);
+        let leads_and_works =
+            |node| replica(node).is_some_and(|it| it.leads) && view.context.health().works_from_ns(node).is_some();
+        let is_asleep = nodes().filter_map(replica).all(|it| it.hibernates) && nodes().any(leads_and_works);
         let node = nodes().find(|node| view.is_healthy(*node))?;
-        (view.leader(region).is_none() && !nodes().any(is_idle_leader)).then(|| job(node, region.id, 0))
+        (view.leader(region).is_none() && !nodes().any(is_idle_leader) && !is_asleep).then(|| job(node, region.id, 0))
     };
     view.regions.values().filter_map(|region| needs_election(region)).collect()
 }
