@@ -25,15 +25,15 @@
 //! | `builder`, `fault_actions` | the state of a plan under construction; random parameters for one fault |
 //! | `chain`, `marks` | builds a sequence of steps; removes the `mark` steps that only served to order it |
 //! | `focus` | the words that tell the search where to look |
-//! | `round_options`, `covering` | the options that make up a long round, and the order in which rounds combine them |
+//! | `round_options` | the options that make up a long round, and the order in which rounds combine them |
 //! | `long_rounds`, `short_rounds` | the two main families |
+//! | `shapes` | the families for a machine that lags, and for operations that overlap |
 //! | `rotation`, `sweeps` | the families for repeated leader changes and for power loss sweeps |
 //! | `tours` | the family that runs all admin tables in one plan |
 //! | `survival`, `operations` | plans that compare the state before and after a fault, and the operations that they apply |
 
 mod builder;
 mod chain;
-mod covering;
 mod delays;
 mod delivery;
 mod families;
@@ -50,6 +50,7 @@ mod recordings;
 mod rotation;
 mod round_options;
 mod settings;
+mod shapes;
 mod short_rounds;
 mod situation;
 mod survival;
@@ -423,7 +424,9 @@ impl Planner {
                 delays::generate_node_delays(plan, &mut root.split("delays").stream());
             }
         }
-        if allows_node_delays(system) && !matches!(turn.family, Family::Sweep | Family::Rotation | Family::Tour) {
+        let is_undisturbed =
+            matches!(turn.family, Family::Sweep | Family::Rotation | Family::Tour | Family::Lag | Family::Overlap);
+        if allows_node_delays(system) && !is_undisturbed {
             let follows_recording = !turn.family.has_long_rounds();
             delays::generate_node_stalls(plan, &mut root.split("stalls").stream(), follows_recording);
         }
@@ -481,7 +484,8 @@ impl PlanRequest<'_> {
 /// scripts are forked, and the extra time that the steps need.
 fn generate_late_knobs(plan: &mut Plan<Installed>, builder: &PlanBuilder<'_>, root: Seed, turn: &Turn<'_>) {
     let system = builder.system;
-    let has_rounds = turn.family.has_long_rounds() || matches!(turn.family, Family::ShortRounds | Family::Tour);
+    let has_rounds = turn.family.has_long_rounds()
+        || matches!(turn.family, Family::ShortRounds | Family::Tour | Family::Lag | Family::Overlap);
     if system.has_faults && has_rounds && !system.operator.admins.is_empty() {
         generate_admin_knobs(plan, system, &mut root.split("admin").stream(), turn.family);
     }

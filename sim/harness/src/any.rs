@@ -67,6 +67,8 @@ pub struct AnySystem {
     pub(crate) defects: Vec<&'static failpoints::Defect>,
     /// The failpoints: named places in the system's code where a plan can inject delays and errors.
     pub(crate) sites: Vec<&'static failpoints::Site>,
+    /// The coverage marks: named branches in the system's code.
+    pub(crate) marks: Vec<&'static str>,
     /// The faults that the simulator injects on its own, without a step or a failpoint.
     pub(crate) faults: &'static [&'static str],
     /// The text of a plan that must fail. A campaign runs it first, to verify that this build detects failures.
@@ -111,6 +113,7 @@ impl AnySystem {
             knobs: S::knobs(),
             defects: vocabulary::defects::<S>().collect(),
             sites: vocabulary::sites::<S>().collect(),
+            marks: vocabulary::marks::<S>().map(|mark| mark.name()).collect(),
             faults: S::faults(),
             canary: S::canary(),
             backend: S::backend().unwrap_or(&ReleasedBackend::<S>(PhantomData)),

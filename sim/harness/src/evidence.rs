@@ -128,6 +128,9 @@ pub enum Row {
     /// the reason if all have the same. The number is a hash of this run's value.
     #[doc(hidden)]
     Varies(Term, Term, u16),
+    /// Whether the admin operation with this name finished while a machine was down, paused or cut off.
+    #[doc(hidden)]
+    FinishedInAbsence(String, bool),
 }
 
 /// How a client operation ended.

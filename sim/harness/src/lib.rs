@@ -85,6 +85,8 @@ pub mod result;
 pub mod run;
 pub mod scenario;
 #[doc(hidden)]
+pub mod shapes;
+#[doc(hidden)]
 pub mod shrink;
 pub mod survival;
 pub mod system;

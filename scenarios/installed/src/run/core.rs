@@ -293,8 +293,13 @@ impl Core<'_> {
             When::After { step, .. } => step as usize - 1,
             _ => position,
         };
+        self.affected_node(source)
+    }
+
+    /// Returns the node that the step at `position` acted on, or on which its awaited event happened.
+    pub fn affected_node(&self, position: usize) -> Option<usize> {
         // A fact can also happen on a client's machine, which is not a node.
-        self.step_hosts.get(&source).copied().filter(|host| *host < self.starts.len())
+        self.step_hosts.get(&position).copied().filter(|host| *host < self.starts.len())
     }
 
     /// Returns the position of the step that must finish before the step at `position` begins to wait, if any.

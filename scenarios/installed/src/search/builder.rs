@@ -14,7 +14,7 @@ use super::{NANOS_PER_MILLI, recordings::RecordingsView};
 use crate::spec::{
     DEFAULT_TIME, Node, SystemFile,
     faults::applicable_faults,
-    steps::{Action, Damage, StepKind, Target},
+    steps::{Action, Damage, Isolation, StepKind, Target},
 };
 
 /// The faults that terminate a program and later restart it. The search calls all of them crashes, even the clean stop.
@@ -221,6 +221,17 @@ impl<'a> PlanBuilder<'a> {
     /// Whether the plan may kill a program, stop it cleanly, or cut a machine's power.
     pub fn allows_crashes(&self) -> bool {
         CRASHES.into_iter().any(|kind| self.allows(kind))
+    }
+
+    /// Returns the kinds of isolation that the plan may inject.
+    pub fn allowed_isolations(&self) -> Vec<Isolation> {
+        let required_fault = |isolation: Isolation| match isolation {
+            Isolation::Alone => StepKind::Isolate,
+            Isolation::WithClients | Isolation::OneLink => StepKind::Partition,
+            Isolation::Deaf | Isolation::Mute => StepKind::Cut,
+        };
+        let is_allowed = |how: &Isolation| self.allows(StepKind::Isolate) && self.allows(required_fault(*how));
+        Isolation::ALL.iter().copied().filter(is_allowed).collect()
     }
 
     /// Returns those of `kinds` that the plan may inject. It keeps their order and any duplicates.

@@ -3,6 +3,8 @@
 //! Steps such as `work` and `check` wait for the system, so a plan does not need to know how fast the system recovers.
 //! Steps can also branch off the chain, for example a fault that waits for an event while the chain continues.
 
+use std::collections::BTreeSet;
+
 use harness::plan::{Nanos, On, Step, When};
 
 use super::builder::{CRASHES, HARD_CRASHES, PlanBuilder};
@@ -28,13 +30,18 @@ pub struct Chain<'b, 'a> {
     next_delay: Nanos,
     /// Whether [`Chain::crash`] added a power loss. Power losses that wait for an event do not count.
     has_power_loss: bool,
+    /// The machines that run the upgraded release after the steps so far.
+    pub upgraded: BTreeSet<String>,
+    /// The admin procedures that the steps so far start. Each changes the system permanently, so it runs only once.
+    pub started_procedures: BTreeSet<usize>,
 }
 
 impl<'b, 'a> Chain<'b, 'a> {
     /// Starts a chain with a `mark` step at time zero.
     pub fn new(builder: &'b mut PlanBuilder<'a>) -> Self {
         let steps = vec![Step { when: When::At(Nanos::ZERO), action: Action::Mark {} }];
-        Self { builder, steps, tail: 1, next_delay: Nanos::ZERO, has_power_loss: false }
+        let (upgraded, started_procedures) = (BTreeSet::new(), BTreeSet::new());
+        Self { builder, steps, tail: 1, next_delay: Nanos::ZERO, has_power_loss: false, upgraded, started_procedures }
     }
 
     /// Adds the chain's steps to the plan. Dropping a chain discards them.
@@ -162,6 +169,40 @@ impl<'b, 'a> Chain<'b, 'a> {
         for admin in commands.into_iter().take(count_max) {
             self.add_admin(admin, preferred_node);
         }
+    }
+
+    /// Returns the action that starts the `[admin.NAME]` table with the index `admin`. A procedure (a table with
+    /// several steps) may run only once per plan, so if the plan already started it, this returns a `mark`, which does
+    /// nothing.
+    pub fn admin_action_unless_repeated(&mut self, admin: usize, preferred_node: &str) -> Action {
+        if !self.builder.is_command(admin) {
+            let is_first_start = self.started_procedures.insert(admin);
+            if !is_first_start {
+                return Action::Mark {};
+            }
+        }
+        self.builder.admin_action(admin, preferred_node)
+    }
+
+    /// Returns the action that upgrades `preferred_node`, or rolls it back if it already runs the upgraded release, and
+    /// notes that change. If that machine has no second release, this picks another one.
+    ///
+    /// If the system does not support the rollback, this returns a `mark`, which does nothing.
+    pub fn release_change_action(&mut self, preferred_node: &str) -> Action {
+        let candidates = self.builder.upgradable_nodes();
+        let is_upgradable = candidates.iter().any(|node| node == preferred_node);
+        let node = if is_upgradable { preferred_node.to_owned() } else { self.builder.pick(&candidates) };
+
+        let is_rollback = self.upgraded.contains(&node);
+        if is_rollback && !self.builder.system.has_rollback {
+            return Action::Mark {};
+        }
+        if is_rollback {
+            self.upgraded.remove(&node);
+        } else {
+            self.upgraded.insert(node.clone());
+        }
+        Action::Upgrade { node: Target::new(node), back: is_rollback }
     }
 
     /// Appends a last crash, of `nodes` or of all machines, and adds the chain's steps to the plan.

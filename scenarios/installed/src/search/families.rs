@@ -36,6 +36,10 @@ pub enum Family {
     Damage,
     /// Writes enough data to make the system's logs roll over, and then crashes it.
     FullLogs,
+    /// A machine lags, operations finish without it, and it returns.
+    Lag,
+    /// An admin table stays open while others run, and a fault hits one of them.
+    Overlap,
 }
 
 /// One row of [`FAMILIES`]: when a plan family (a strategy for generating plans) is used, and how it generates a plan.
@@ -116,7 +120,7 @@ pub enum ChoicePolicy<'a> {
 }
 
 /// The strategies for generating random plans, each with its share of the seeds, its requirements and its generator.
-pub const FAMILIES: [FamilyDefinition; 8] = [
+pub const FAMILIES: [FamilyDefinition; 10] = [
     FamilyDefinition {
         family: Family::LongRounds,
         slots: Slots {
@@ -205,6 +209,21 @@ pub const FAMILIES: [FamilyDefinition; 8] = [
         choices: |_| ChoicePolicy::FewestMachines,
         add_steps: |builder, plan, _| builder.add_full_log_steps(plan),
     },
+    // The two shapes have no slots, because `turns` inserts their seeds between the others.
+    FamilyDefinition {
+        family: Family::Lag,
+        slots: NO_SLOTS,
+        is_available: has_shapes,
+        choices: |_| ChoicePolicy::MostMachines,
+        add_steps: |builder, plan, turn| builder.add_shape_steps(plan, harness::shapes::lag, turn),
+    },
+    FamilyDefinition {
+        family: Family::Overlap,
+        slots: NO_SLOTS,
+        is_available: |builder, subject| has_shapes(builder, subject) && !builder.runnable_commands().is_empty(),
+        choices: |_| ChoicePolicy::MostMachines,
+        add_steps: |builder, plan, turn| builder.add_shape_steps(plan, harness::shapes::overlap, turn),
+    },
 ];
 
 impl Family {
@@ -242,6 +261,19 @@ fn expect_batch<'t, 'a>(turn: &'t Turn<'a>) -> &'t Batch<'a> {
 /// Whether the system file allows faults at all, and its `without` key does not turn off the search feature `part`.
 fn is_enabled(builder: &PlanBuilder<'_>, part: SearchPart) -> bool {
     builder.system.has_faults && builder.system.searches_with(part)
+}
+
+/// Whether the scenario can have lags and overlaps. A server without peers has neither: its short rounds hold a thread
+/// at each function of one table while another table runs.
+fn has_shapes(builder: &PlanBuilder<'_>, subject: Option<Situation>) -> bool {
+    let parts = [SearchPart::Rounds, SearchPart::ComposedFaults];
+    let kinds: Vec<&str> = builder.system.members().map(|node| builder.system.nodes[node].kind.as_str()).collect();
+    let has_peers = builder.system.data_nodes().len() > 1 || kinds.windows(2).any(|pair| pair[0] == pair[1]);
+    subject.is_none()
+        && has_peers
+        && builder.can_rotate()
+        && can_record(builder, subject)
+        && parts.into_iter().all(|part| is_enabled(builder, part))
 }
 
 /// Whether plans may use recording runs to find targets for their faults. If the scenario tests an operator task or the

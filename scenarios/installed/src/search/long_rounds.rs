@@ -10,7 +10,7 @@
 mod conditions;
 mod faults;
 
-use std::{collections::BTreeSet, ops::RangeInclusive};
+use std::ops::RangeInclusive;
 
 use harness::{
     Seed,
@@ -65,11 +65,6 @@ struct LongRounds<'b, 'a> {
     pace: Pace,
     /// The time unit for delays and durations: the fault phase divided by [`UNITS_PER_FAULT_PHASE`].
     unit: Nanos,
-    /// The machines that currently run the upgraded release.
-    upgraded: BTreeSet<String>,
-    /// The indices of the admin procedures that earlier rounds started. Each one changes the system permanently, so it
-    /// runs only once.
-    started_procedures: BTreeSet<usize>,
     /// Whether a round may still end with a long idle period. A plan has at most one.
     may_idle: bool,
 }
@@ -91,14 +86,8 @@ impl PlanBuilder<'_> {
         let option_lists = OptionLists::new(self);
         let nodes = self.faultable_nodes();
         let unit = Nanos(self.fault_phase.0 / UNITS_PER_FAULT_PHASE);
-        let mut rounds = LongRounds {
-            chain: Chain::new(self),
-            pace,
-            unit,
-            upgraded: BTreeSet::new(),
-            started_procedures: BTreeSet::new(),
-            may_idle: number.is_multiple_of(IDLING_PLAN_INTERVAL),
-        };
+        let mut rounds =
+            LongRounds { chain: Chain::new(self), pace, unit, may_idle: number.is_multiple_of(IDLING_PLAN_INTERVAL) };
 
         rounds.let_clients_work();
         for index in 0..ROUNDS_PER_PLAN {
@@ -194,7 +183,7 @@ impl LongRounds<'_, '_> {
     /// Adds the steps of one long round. They put the cluster into a condition such as a partition, start an activity,
     /// inject a fault during it, and end the round, for example with a check.
     fn add_round(&mut self, mut options: RoundOptions) {
-        if matches!(options.activity, Activity::Admin(admin) if self.started_procedures.contains(&admin)) {
+        if matches!(options.activity, Activity::Admin(admin) if self.chain.started_procedures.contains(&admin)) {
             options.activity = Activity::Work;
         }
         // A machine's return or an idle period cannot start in the middle of other work.
@@ -255,29 +244,16 @@ impl LongRounds<'_, '_> {
             }
             Activity::Return => self.add_return(round, start),
             Activity::Upgrade => {
-                let action = self.release_change_action(&round.main_node);
+                let action = self.chain.release_change_action(&round.main_node);
                 self.chain.branch_after(start, action);
             }
             Activity::Admin(admin) => {
-                let action = self.admin_action_unless_repeated(admin, admin_node);
+                let action = self.chain.admin_action_unless_repeated(admin, admin_node);
                 self.chain.branch_after(start, action);
             }
             Activity::AdminSequence => self.add_several_admins(false, admin_node, start),
             Activity::ConcurrentCommands => self.add_several_admins(true, admin_node, start),
         }
-    }
-
-    /// Returns the action that starts the `[admin.NAME]` table with the index `admin`. A procedure (a table with
-    /// several steps) may run only once per plan, so if the plan already started it, this returns a `mark`, which does
-    /// nothing.
-    fn admin_action_unless_repeated(&mut self, admin: usize, preferred_node: &str) -> Action {
-        if !self.chain.builder.is_command(admin) {
-            let is_first_start = self.started_procedures.insert(admin);
-            if !is_first_start {
-                return Action::Mark {};
-            }
-        }
-        self.chain.builder.admin_action(admin, preferred_node)
     }
 
     /// Adds steps that start several random operator tasks after the step numbered `start`. With `is_concurrent`, they
@@ -287,11 +263,11 @@ impl LongRounds<'_, '_> {
         let count = self.chain.builder.stream.range(2..=ADMINS_PER_ROUND_MAX);
         let mut previous = start;
         for index in 0..count {
-            let builder = &mut *self.chain.builder;
+            let builder = &*self.chain.builder;
             let mut candidates = if is_concurrent { builder.runnable_commands() } else { builder.runnable_admins() };
-            candidates.retain(|admin| !self.started_procedures.contains(admin));
-            let action = match builder.stream.pick(&candidates).copied() {
-                Some(admin) => self.admin_action_unless_repeated(admin, preferred_node),
+            candidates.retain(|admin| !self.chain.started_procedures.contains(admin));
+            let action = match self.chain.builder.stream.pick(&candidates).copied() {
+                Some(admin) => self.chain.admin_action_unless_repeated(admin, preferred_node),
                 None => Action::Mark {},
             };
 

@@ -4,9 +4,9 @@
 //! Instead, `covering` orders their combinations so that consecutive rounds try every value, then every pair, and then
 //! every triple. The order of each list therefore affects all plans with long rounds.
 
-use harness::Seed;
+use harness::{Seed, shapes::covering};
 
-use super::{builder::PlanBuilder, covering};
+use super::builder::PlanBuilder;
 use crate::spec::{
     operator::BUSIEST_TARGETS,
     settings::SearchPart,
@@ -248,22 +248,14 @@ fn possible_conditions(builder: &PlanBuilder<'_>) -> Vec<Condition> {
         |kind: StepKind| combines_faults && kind.has_duration() && ![StepKind::Hold, StepKind::Isolate].contains(&kind);
     let faults = builder.allowed_faults.iter().map(|kind| (Condition::Fault(*kind), can_be_condition(*kind)));
 
-    let isolations = Isolation::ALL.iter().map(|isolation| {
-        let required_fault = match isolation {
-            Isolation::Alone => StepKind::Isolate,
-            Isolation::WithClients | Isolation::OneLink => StepKind::Partition,
-            Isolation::Deaf | Isolation::Mute => StepKind::Cut,
-        };
-        let is_possible = combines_faults && builder.allows(StepKind::Isolate) && builder.allows(required_fault);
-        (Condition::Isolated(*isolation), is_possible)
-    });
+    let isolations = builder.allowed_isolations().into_iter().map(|how| (Condition::Isolated(how), combines_faults));
 
     keep_possible(fixed.into_iter().chain(faults).chain(isolations))
 }
 
 /// Returns the machines that a long round can pause, isolate or otherwise put into its initial condition: any machine
 /// of each `[node.NAME]` table, each role, and `busiest` if there are several machines.
-fn possible_condition_targets(builder: &PlanBuilder<'_>) -> Vec<ConditionTarget> {
+pub fn possible_condition_targets(builder: &PlanBuilder<'_>) -> Vec<ConditionTarget> {
     let faultable = builder.faultable_nodes();
     let mut names_by_kind = Vec::<(&str, Vec<String>)>::new();
     for node in builder.system.nodes.iter().filter(|node| faultable.contains(&node.name)) {

@@ -4,11 +4,10 @@
 //! work through the combinations of long rounds and the targets of short rounds in order. All of this is computed from
 //! the seed, so no state passes from one plan to the next.
 
-use harness::Seed;
+use harness::{Seed, shapes::covering::permutation};
 
 use super::{
     builder::PlanBuilder,
-    covering::permutation,
     families::{FAMILIES, Family, Slots, Turn},
     focus::Focus,
     long_rounds::Pace,
@@ -42,6 +41,9 @@ const PEERS_CYCLE: Cycle = Cycle { length: 10, slots: |slots| slots.with_peers }
 const DEFAULT_CYCLE: Cycle = Cycle { length: 3, slots: |slots| slots.otherwise };
 /// The order in which plan families fill the slots that the other cycles leave open.
 const OPEN_SLOTS_CYCLE: Cycle = Cycle { length: 24, slots: |slots| slots.open };
+
+/// The order of the shapes, which get every third seed of a cluster. Long and short rounds have overlaps, too.
+const SHAPES: [Family; 4] = [Family::Lag, Family::Lag, Family::Overlap, Family::Lag];
 
 /// A system with at least this many `[admin.NAME]` tables gives more of its seeds to short rounds, which work through
 /// the crash points of each table. It also gets tours, because rounds would rarely reach a given pair of tables.
@@ -164,7 +166,9 @@ impl<'a> Turn<'a> {
         let turn = Self { family, number, subject, focus, pace: Pace::Waiting, batch: None };
         match family {
             Family::UnaimedRounds | Family::Damage => Self { pace: Pace::Unaimed, ..turn },
-            Family::LongRounds | Family::Tour if !recordings.can_check() => Self { pace: Pace::Timed, ..turn },
+            Family::LongRounds | Family::Tour | Family::Lag | Family::Overlap if !recordings.can_check() => {
+                Self { pace: Pace::Timed, ..turn }
+            }
             // A sweep needs clients that pause for a check. Other clients' data may be wrong until they finish.
             Family::Sweep if !recordings.can_check() => substitute(SUBSTITUTE_OFFSET),
             Family::ShortRounds => match short_rounds::select_batch(recordings, subject, focus, number) {
@@ -233,7 +237,11 @@ impl PlanBuilder<'_> {
         if !self.system.searches_with(SearchPart::Rounds) && has_other_family {
             sequence.retain(|family| *family != Family::UnaimedRounds);
         }
-        sequence
+        if focus.is_from_user || !is_available(Family::Lag) {
+            return sequence;
+        }
+        let shapes = SHAPES.map(|family| if is_available(family) { family } else { Family::Lag });
+        with_shapes(&sequence, shapes)
     }
 
     /// Whether plans can take one machine after another out of the cluster. That requires several machines, and a fault
@@ -243,6 +251,13 @@ impl PlanBuilder<'_> {
             !self.allowed_among(&[StepKind::Isolate, StepKind::Kill, StepKind::PowerLoss, StepKind::Pause]).is_empty();
         has_outages && self.faultable_nodes().len() > 1
     }
+}
+
+/// Inserts one of `shapes` after every two families. The result ends where both sequences repeat.
+fn with_shapes(sequence: &[Family], shapes: [Family; SHAPES.len()]) -> Vec<Family> {
+    let repeated = sequence.repeat(2 * shapes.len());
+    let groups = repeated.chunks(2).zip(shapes.into_iter().cycle());
+    groups.flat_map(|(others, shape)| others.iter().copied().chain([shape])).collect()
 }
 
 #[cfg(test)]
@@ -262,6 +277,8 @@ mod tests {
             Some(Family::Tour) => 'T',
             Some(Family::Damage) => 'D',
             Some(Family::FullLogs) => 'F',
+            Some(Family::Lag) => 'G',
+            Some(Family::Overlap) => 'O',
         };
         families.into_iter().map(letter).collect()
     }
@@ -283,5 +300,7 @@ mod tests {
             assert_eq!(claimed, expected.replace('.', "").len(), "a position of {expected} has two families");
         }
         assert_eq!(abbreviate(DEFAULT_CYCLE.full_sequence().into_iter().take(9).map(Some)), "BARSAARAD");
+        let cluster = with_shapes(&ADMINS_CYCLE.full_sequence(), SHAPES);
+        assert_eq!(abbreviate(cluster.into_iter().take(12).map(Some)), "BAGRAGRSOLAG");
     }
 }

@@ -110,6 +110,16 @@ pub fn checks_all_invariants(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_7_0_KERNEL
 }
 
+/// Whether a procedure that begins with the loss of a machine may start while admin commands run.
+pub fn loses_machines_during_commands(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_7_0_KERNEL
+}
+
+/// Whether a run compares the replicas before it retries the admin commands that failed.
+pub fn compares_before_retries(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_7_0_KERNEL
+}
+
 /// Whether a run reports the order of its cases, to show that `shuffle` works. That adds code to the Python plugin.
 pub fn verifies_shuffles(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_7_0_KERNEL

@@ -105,6 +105,8 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("admin", "machines", "1", "the minimum number of machines that it requires, if `count` is a list"),
     ("admin", "drawn", "`true`", "`false`: only other procedures and hand-written plans use it"),
     ("admin", "timeout", "`30s`", "the time after which a command is killed"),
+    ("admin", "exclusive", "`false`", "`true`: no other table runs at the same time"),
+    ("admin", "atomic", "`false`", "`true`: the replicas must agree even before a failed `command` runs again"),
     ("admin", "changes-state", "`false`", "`true`: it may change the answers of invariants with `survives`"),
     ("do", "run", "", "repeats `command` for each machine of `node` until it succeeds; with `local`, on that machine"),
     ("do", "check", "", "like `run`, but a command that never succeeds always counts as a bug in the system"),

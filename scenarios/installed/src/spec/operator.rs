@@ -27,8 +27,15 @@ pub const MACHINE: &str = "operator";
 /// the procedure acts on. In a plan, it is the machine of the awaited event, or of the step that this one follows.
 pub const SAME: &str = "same";
 
+/// A value for a plan step's `node`: the machine that the last fault hit, among the steps that lead up to this one.
+pub const FAULTED: &str = "faulted";
+
+/// A value for the `node` of a step. In a plan, it means the peers of the [`FAULTED`] machine, and in a procedure those
+/// of the procedure's target.
+pub const OTHERS: &str = "others";
+
 /// The keywords that a procedure step's `node` accepts in addition to the names of machines, node tables and roles.
-const RELATIVE_TARGETS: [&str; 3] = [SAME, "others", "all"];
+const RELATIVE_TARGETS: [&str; 3] = [SAME, OTHERS, "all"];
 
 /// Values for a step's `node` that select the node that recently sent the most bytes to other nodes, and the runner-up.
 /// A node or role with the same name takes precedence.
@@ -63,7 +70,7 @@ pub struct Admin {
     pub node: Option<String>,
     /// The steps of the procedure. A single command is represented as one `run` step.
     pub steps: Vec<ProcedureStep>,
-    /// Whether the table is a single command. Commands can run concurrently, whereas a procedure runs alone.
+    /// Whether the table is a single command. Commands run in the background, whereas a procedure runs to its end.
     pub is_command: bool,
     /// The minimum number of machines that a system needs for random plans to use this table.
     pub machines_min: u64,
@@ -73,6 +80,10 @@ pub struct Admin {
     pub timeout: Nanos,
     /// Whether the task is allowed to change the output of invariants with `survives`.
     pub changes_state: bool,
+    /// Whether no other table may run at the same time.
+    pub is_exclusive: bool,
+    /// Whether the command changes all replicas or none, so that they must agree even before it is retried.
+    pub is_atomic: bool,
 }
 
 /// One step of an admin procedure, such as `{ do = "stop", node = "others" }`.
@@ -359,6 +370,9 @@ fn read_admin(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Res
         (Some(_), Some(command_key)) => return Err(command_key.wrong_value("a procedure has its commands in `steps`")),
         (Some(steps), None) => read_procedure(&steps, targets, earlier)?,
     };
+    if let Some(atomic) = fields.spot("atomic").filter(|_| fields.spot("steps").is_some()) {
+        return Err(atomic.wrong_value("only a `command` can be atomic; remove this key from the procedure"));
+    }
     Ok(Admin {
         name: spot.key.to_owned(),
         node: read_target(&fields, targets)?,
@@ -368,6 +382,8 @@ fn read_admin(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Res
         is_in_random_plans: fields.optional("drawn")?.unwrap_or(true),
         timeout: read_duration(&fields, "timeout", DEFAULT_ADMIN_TIMEOUT)?,
         changes_state: fields.optional("changes-state")?.unwrap_or(false),
+        is_exclusive: fields.optional("exclusive")?.unwrap_or(false),
+        is_atomic: fields.optional("atomic")?.unwrap_or(false),
     })
 }
 

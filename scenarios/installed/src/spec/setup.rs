@@ -53,7 +53,7 @@ impl Setup for SystemFile {
         let operator = &self.operator;
         let mut targets = self.nodes();
         targets.extend(operator.roles.iter().map(|(name, _)| name.clone()));
-        targets.push(operator::SAME.to_owned());
+        targets.extend([operator::SAME, operator::FAULTED, operator::OTHERS].map(str::to_owned));
         targets.extend(operator::BUSIEST_TARGETS.map(str::to_owned));
         let admin_names: Vec<&str> = operator.admins.iter().map(|admin| admin.name.as_str()).collect();
 

@@ -95,7 +95,8 @@ impl StepKind {
 // Only the system file knows which names are valid, so `SystemFile::check_steps` rejects unknown ones.
 harness::checked_names! {
     /// The `node` field of a step, which selects a machine. It is the name of a machine or a role, `busiest`,
-    /// `second-busiest`, or `same` for the machine of the awaited event or of the earlier step.
+    /// `second-busiest`, or `same` for the machine of the awaited event or of the earlier step. `faulted` is the
+    /// machine of the last fault that the step follows, and `others` are its peers.
     Target, "node, role or same", |spot| spot.text("the name of a node")?,
         |draw| draw.stream.pick(draw.nodes).cloned().unwrap_or_default();
 }
@@ -244,7 +245,7 @@ harness::actions! {
         /// The kind of damage.
         kind "kind": Damage = Damage::Bit,
     }
-    /// Starts an admin command or procedure from the system file, as soon as no procedure is running.
+    /// Starts an admin command or procedure from the system file, as soon as the running ones allow it.
     Admin "admin", r#"{ at = "1s", do = "admin", name = "compact" }"# {
         /// The name of its table.
         name "name": String,

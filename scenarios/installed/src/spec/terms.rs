@@ -239,6 +239,9 @@ terms! {
             "the crash points of a sweep (the membership had changed by the end of the run)",
         UnfinishedCheck "unfinished-check"
             "the state after some faults (a check ended before all machines answered correctly)",
+        DifferedUntilRetry "differed-until-retry"
+            "why `{0}` differed until `{1}` ran again (if that command changes all replicas or none, set its \
+             `atomic = true`)",
         FailedApply "failed-apply"
             "the state after some operations (`apply` failed, or a fault occurred before the state was read)",
         VaryingWords "varying-words" "the random values and times in the result of an interrupted operation",
@@ -277,6 +280,7 @@ terms! {
         Watchdog "watchdog" "an exit of `{0}`: a long hold alone causes it, as it would trip a watchdog",
         RestartPolicy "restart" "an exit of `{0}`: `restart` allows it",
         Joining "joining" "an exit of `{0}`: a procedure started it among faults",
+        CommandInLoss "command-in-loss" "a failure of `{0}`: a machine was lost while it ran",
         KilledProcess "killed-process" "an exit of `{0}`: one of its processes had just been killed",
         IgnoredLines "ignored-lines" "lines `{1}` of the invariant `{0}`: `ignore` names them",
         NotAtomic "not-atomic" "the state after a crash in an operation: `not-atomic` names it",

@@ -185,6 +185,7 @@ fn legacy_key(system: &AnySystem, row: &Row) -> Option<String> {
         | Row::Reported(..)
         | Row::Notice(_)
         | Row::Varies(..)
+        | Row::FinishedInAbsence(..)
         | Row::Known(_) => {
             return None;
         }

@@ -3,7 +3,8 @@
 //!
 //! Steps that take time wait in the operator's queue until the script carries them out. An admin table with a single
 //! command runs in the background, and faults may interrupt it. If it fails, it is retried only after the data has been
-//! checked, so that the retry cannot hide any damage. A procedure, which has several steps, runs alone and to its end.
+//! checked, so that the retry cannot hide any damage. A procedure, which has several steps, runs to its end. Only
+//! one that begins with the failure of a machine starts while commands run.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,7 +21,7 @@ use crate::{
     facts::{Fact, frozen::FrozenText as _},
     log_tail::cause_with_files,
     run::core::{CommandError, Core, Stop},
-    spec::operator::Command,
+    spec::{operator::Command, terms::ExcuseTerm},
 };
 
 /// The state of the simulated operator, who carries out admin tasks and checks: the queue of plan steps, the admin
@@ -60,6 +61,17 @@ struct RunningCommand {
     invocation: AdminInvocation,
     /// The simulated time at which the command is killed.
     deadline_ns: u64,
+    loss: Loss,
+}
+
+/// The worst that a procedure has destroyed while a command ran.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Loss {
+    Nothing,
+    /// The command may fail.
+    Machine,
+    /// The command may even report a violation.
+    Writes,
 }
 
 /// A step of an `[admin.NAME]` task that has succeeded for a node.
@@ -102,6 +114,16 @@ impl Operator {
     /// Whether any admin command is running in the background.
     pub fn has_running_commands(&self) -> bool {
         !self.running.is_empty()
+    }
+
+    /// Returns the table of each admin command that is running in the background.
+    pub fn running_tables(&self) -> impl Iterator<Item = usize> {
+        self.running.iter().map(|command| command.invocation.admin)
+    }
+
+    /// Excuses the failures that `loss` can cause in the running commands.
+    pub fn note_loss(&mut self, loss: Loss) {
+        self.running.iter_mut().for_each(|command| command.loss = command.loss.max(loss));
     }
 
     /// Whether a procedure (an admin task with several steps) is running.
@@ -152,16 +174,17 @@ impl Operator {
         deadline_ns: u64,
     ) {
         match program {
-            Ok(program) => self.running.push(RunningCommand { program, invocation, deadline_ns }),
+            Ok(program) => self.running.push(RunningCommand { program, invocation, deadline_ns, loss: Loss::Nothing }),
             Err(_) => {
                 self.failed.insert((invocation.admin, invocation.node), invocation);
             }
         }
     }
 
-    /// Collects the background admin commands that have exited or timed out, and notes whether they succeeded. Stops
-    /// the run if a command reports a violation through its exit code.
-    pub fn collect_results(&mut self, core: &mut Core<'_>, programs: &mut Programs) -> Result<(), Stop> {
+    /// Collects the background admin commands that have exited or timed out, and returns the tables of those that
+    /// succeeded. Stops the run if a command reports a violation through its exit code.
+    pub fn collect_results(&mut self, core: &mut Core<'_>, programs: &mut Programs) -> Result<Vec<usize>, Stop> {
+        let mut succeeded = Vec::new();
         for command in std::mem::take(&mut self.running) {
             let Some(result) = programs.poll_result(core, command.program, command.deadline_ns)? else {
                 self.running.push(command);
@@ -169,23 +192,28 @@ impl Operator {
             };
             let AdminInvocation { admin, node, .. } = command.invocation;
             let name = Text::from(&core.system.operator.admins[admin].name[..]);
+            let reports_violation = programs.exit_code(command.program) == Some(VIOLATION_EXIT_CODE);
+            let excused_by = if reports_violation { Loss::Writes } else { Loss::Machine };
             match result {
                 Ok(_) => {
+                    succeeded.push(admin);
                     self.failed.remove(&(admin, node));
                     let only_step = 1;
                     self.note_success(admin, only_step, node);
                     core.record_fact(node, Fact::AdminEnded { name });
                 }
-                Err(error) if programs.exit_code(command.program) == Some(VIOLATION_EXIT_CODE) => {
-                    return report_violation(core, admin, node, &error);
+                Err(error) if command.loss >= excused_by => {
+                    core.print_log_line(Some(node), || format!("<`{name}` fails in a loss> {error}"));
+                    core.count_excuse(ExcuseTerm::CommandInLoss.with(&[&name]));
                 }
+                Err(error) if reports_violation => return report_violation(core, admin, node, &error),
                 Err(error) => {
                     core.print_log_line(Some(node), || format!("<`{name}` fails> {error}"));
                     self.failed.insert((admin, node), command.invocation);
                 }
             }
         }
-        Ok(())
+        Ok(succeeded)
     }
 
     /// Removes and returns the admin commands whose latest attempt failed, so that the caller can retry them.

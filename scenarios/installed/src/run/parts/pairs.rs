@@ -19,6 +19,8 @@ pub struct PairCoverage {
     seen: BTreeSet<(Condition, Activity)>,
     /// The number of operations that the clients had begun at the previous call of `note_client_work`.
     operations_begun: u64,
+    /// The admin tables that succeeded while a machine was away.
+    finished_in_absence: BTreeSet<usize>,
 }
 
 /// A state that the cluster is in while some activity happens. Several can apply at once.
@@ -56,6 +58,9 @@ pub enum Activity {
 /// The kinds of faults that take a server down. For coverage they count as the conditions `OneDown` and `SeveralDown`,
 /// and not by their own kind.
 const SERVER_DOWN_FAULTS: [StepKind; 3] = [StepKind::Kill, StepKind::PowerLoss, StepKind::Restart];
+
+/// The kinds of faults that take a running machine from its peers.
+const ABSENCE_FAULTS: [StepKind; 3] = [StepKind::Isolate, StepKind::Partition, StepKind::Pause];
 
 impl PairCoverage {
     /// Records [`Activity::Work`] if the clients have begun any operation since the last call. `operations_begun` is
@@ -107,6 +112,15 @@ impl PairCoverage {
         }
     }
 
+    /// Records that an admin table has succeeded, if a member is down, paused or cut off.
+    pub fn note_finished(&mut self, core: &Core<'_>, faults: &Faults, servers: &Servers, admin: usize) {
+        let is_down = |node: &usize| !servers.is_running(*node) && !servers.is_finished_job(*node);
+        let mut kinds = faults.active_steps().map(|position| core.plan.steps[position].action.step_kind());
+        if core.machines.members().iter().any(is_down) || kinds.any(|kind| ABSENCE_FAULTS.contains(&kind)) {
+            self.finished_in_absence.insert(admin);
+        }
+    }
+
     /// Returns one counter for the coverage report for each pair of a cluster condition and an activity that occurred,
     /// such as a restart during a partition. Pairs that generated plans cannot produce for this system are left out.
     pub fn rows(&self, system: &SystemFile) -> Vec<(Row, u64)> {
@@ -125,6 +139,12 @@ impl PairCoverage {
             aim.subject = activity.name(system);
             aim.subjects = activities.len() as u64;
             rows.push((Row::Aim(aim), 1));
+        }
+        for activity in activities.into_iter().filter(|_| system.members().count() > 1) {
+            if let Activity::Admin(admin) = activity {
+                let name = system.operator.admins[admin].name.clone();
+                rows.push((Row::FinishedInAbsence(name, self.finished_in_absence.contains(&admin)), 1));
+            }
         }
         rows
     }

@@ -7,7 +7,7 @@ use harness::{event::Text, plan::Nanos};
 
 use super::{
     early_end::{has_only_planned_operations, skip_idle_time, steps_outlast_clients},
-    procedures,
+    invariants, procedures,
     reruns::{self, Rerun},
     waiting_steps::{self, AdminCallbacks},
 };
@@ -19,12 +19,12 @@ use crate::{
         world::{
             World,
             steps::begin_step,
-            targets::resolve_target,
+            targets::resolve_targets,
             workload::{Notification, Stage},
         },
     },
     spec::{
-        knobs,
+        kernel, knobs,
         operator::{Admin, Command, ProcedureAction},
         steps::{Action, Target},
     },
@@ -103,21 +103,19 @@ fn execute_admin_step(
     let tables = &world.system().operator.admins;
     let table_index = tables.iter().position(|table| table.name == table_name).expect("the parser knows the name");
     let table = &tables[table_index];
-    // A procedure does not overlap with other admin commands.
-    if !table.is_command {
+    if must_wait_for_commands(world, table) {
         wait_for_admin_commands(world)?;
+    }
+    if !table.is_command {
         world.set_clients_paused(false);
     }
 
-    let resolved_node = match step_target.map(Target::as_str).or(table.node.as_deref()) {
-        Some(name) => resolve_target(world, position, name)?,
-        None => Ok(default_target(world)),
+    let candidates = match step_target.map(Target::as_str).or(table.node.as_deref()) {
+        Some(name) => resolve_targets(world, position, name)?,
+        None => Ok(vec![default_target(world)]),
     };
-    let resolved_node = resolved_node.and_then(|node| check_preconditions(world.core(), table, node).map(|()| node));
-    let resolved_node = match resolved_node {
-        Ok(node) => {
-            reruns::check_before_step(world, Rerun { admin: table_index, node, is_at_rest: false })?.map(|()| node)
-        }
+    let nodes = match candidates {
+        Ok(candidates) => select_nodes(world, table_index, &candidates)?,
         Err(reason) => Err(reason),
     };
     // The fault phase may have ended during the waits above.
@@ -127,18 +125,60 @@ fn execute_admin_step(
 
     // The step ends right away, so later steps are timed from the start of the command or procedure.
     begin_step(world, position);
-    world.end_step(position, resolved_node.clone().map(Some));
-    let Ok(node) = resolved_node else { return Ok(()) };
-    world.record_fact(node, Fact::AdminBegan { name: Text::from(table_name) });
-    world.note_activity(Activity::Admin(table_index));
+    world.end_step(position, nodes.clone().map(|nodes| Some(nodes[0])));
+    for node in nodes.unwrap_or_default() {
+        world.record_fact(node, Fact::AdminBegan { name: Text::from(table_name) });
+        world.note_activity(Activity::Admin(table_index));
 
-    let invocation = AdminInvocation { admin: table_index, node, is_node_chosen_by_table: step_target.is_none() };
-    match &table.steps[0].action {
-        ProcedureAction::Run(command) if table.is_command => {
-            start_background_command(world, table, command, invocation)
+        let invocation = AdminInvocation { admin: table_index, node, is_node_chosen_by_table: step_target.is_none() };
+        match &table.steps[0].action {
+            ProcedureAction::Run(command) if table.is_command => {
+                start_background_command(world, table, command, invocation)?;
+            }
+            _ => procedures::execute(world, disks, invocation)?,
         }
-        _ => procedures::execute(world, disks, invocation),
     }
+    Ok(())
+}
+
+/// Whether `table` cannot start while the present admin commands run. An operator finishes them before a procedure, but
+/// a machine fails at any time.
+fn must_wait_for_commands(world: &World<'_>, table: &Admin) -> bool {
+    let tables = &world.system().operator.admins;
+    let is_failure = kernel::loses_machines_during_commands(&world.plan().knobs) && begins_with_failure(tables, table);
+    let may_overlap = !table.is_exclusive && (table.is_command || is_failure);
+    !may_overlap || world.operator().running_tables().any(|running| tables[running].is_exclusive)
+}
+
+fn begins_with_failure(tables: &[Admin], table: &Admin) -> bool {
+    match table.steps[0].action {
+        ProcedureAction::Lose { .. } | ProcedureAction::Wipe { .. } | ProcedureAction::Kill => true,
+        ProcedureAction::Admin(nested) => begins_with_failure(tables, &tables[nested]),
+        _ => false,
+    }
+}
+
+/// Returns those of the `candidates` on which a table can start, or else why it cannot start on the last one. A
+/// procedure or an exclusive command gets only one.
+fn select_nodes(
+    world: &mut World<'_>,
+    admin: usize,
+    candidates: &[usize],
+) -> Result<Result<Vec<usize>, NoEffect>, Stop> {
+    let table = &world.system().operator.admins[admin];
+    let count = if table.is_command && !table.is_exclusive { candidates.len() } else { 1 };
+    let (mut nodes, mut refusal) = (Vec::new(), None);
+    for &node in &candidates[..count] {
+        let outcome = match check_preconditions(world.core(), table, node) {
+            Ok(()) => reruns::check_before_step(world, Rerun { admin, node, is_at_rest: false })?,
+            refused => refused,
+        };
+        match outcome {
+            Ok(()) => nodes.push(node),
+            Err(reason) => refusal = Some(reason),
+        }
+    }
+    Ok(refusal.filter(|_| nodes.is_empty()).map_or(Ok(nodes), Err))
 }
 
 /// The node that an admin command or procedure works on if neither its `[admin.NAME]` table nor the plan step names
@@ -183,17 +223,25 @@ fn check_preconditions(core: &Core<'_>, table: &Admin, node: usize) -> Result<()
 /// Retries each admin command that failed in the background, until it succeeds or the run fails. It skips a command
 /// whose node was lost, or for which too few members remain. Returns whether any command had failed.
 pub fn retry_failed_commands(world: &mut World<'_>, disks: &PreparedDisks) -> Result<bool, Stop> {
-    let failed = world.operator_mut().take_failed();
+    let mut failed = world.operator_mut().take_failed();
     // One command could also hide the damage of another, so all checks come first.
     let is_at_rest = world.phase() == Phase::Healed;
     for &AdminInvocation { admin, node, .. } in &failed {
         reruns::check_before_retry(world, Rerun { admin, node, is_at_rest })?;
     }
-    for &invocation in &failed {
-        let table = &world.system().operator.admins[invocation.admin];
+    let has_failures = !failed.is_empty();
+    let tables = &world.system().operator.admins;
+    let compares = is_at_rest && kernel::compares_before_retries(&world.plan().knobs);
+    // The other commands may have left a difference behind, which their retries remove.
+    failed.sort_by_key(|invocation| tables[invocation.admin].is_atomic);
+    for invocation in failed {
+        let table = &tables[invocation.admin];
         if check_preconditions(world.core(), table, invocation.node).is_ok() {
+            if compares {
+                invariants::compare_before_retry(world, table)?;
+            }
             procedures::execute(world, disks, invocation)?;
         }
     }
-    Ok(!failed.is_empty())
+    Ok(has_failures)
 }

@@ -16,9 +16,13 @@ use crate::{
     },
     spec::{
         kernel,
-        operator::{Invariant, Property},
+        operator::{Admin, Invariant, Property},
+        terms::CoverageGap,
     },
 };
+
+/// How long replicas that already return the same data may differ in an invariant, before the summary mentions it.
+const CATCH_UP_TIME: Nanos = Nanos::secs(5);
 
 /// The result of running an invariant's command once for each node: all outputs, or the first node whose command
 /// failed.
@@ -45,6 +49,30 @@ pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
         checked?;
     }
     // This stops the run if a checker reported a violation.
+    world.run_for(Nanos::ZERO)
+}
+
+/// Compares the replicas before the failed command of `table` runs again, which could make them agree. A difference
+/// fails the run if the command is atomic. Otherwise it may be the command's unfinished work, so the summary names it.
+pub fn compare_before_retry(world: &mut World<'_>, table: &Admin) -> Result<(), Stop> {
+    let invariants = world.system().operator.invariants.iter();
+    let timeout = if table.is_atomic { world.system().limits.recovery } else { CATCH_UP_TIME };
+    for invariant in invariants.filter(|invariant| invariant.properties.contains(&Property::EqualAtRest)) {
+        world.run_until(u64::MAX, &|world| !world.invariant_queries().any_pending())?;
+        let last_attempt = world.retry_for(timeout, |world, _| {
+            let outputs = query_all_nodes(world, invariant)?.ok();
+            Ok(if outputs.as_ref().is_some_and(|it| agree_if_required(invariant, it)) { Ok(()) } else { Err(outputs) })
+        })?;
+        // `reruns` has dealt with a node that does not answer.
+        let Err(Some(outputs)) = last_attempt else { continue };
+        if !table.is_atomic {
+            world.record_gap(CoverageGap::DifferedUntilRetry.with(&[&invariant.name, &table.name]));
+            continue;
+        }
+        let is_at_rest = true;
+        outputs.into_iter().for_each(|output| world.record_invariant_output(invariant, output, is_at_rest));
+    }
+    // This stops the run if the checker reported a violation.
     world.run_for(Nanos::ZERO)
 }
 

@@ -27,7 +27,9 @@ use crate::{
     run::{
         core::{CommandError, Phase, RoleError, Stop},
         parts::{
-            disks::PreparedDisks, invariants::VIOLATION_EXIT_CODE, operator::AdminInvocation,
+            disks::PreparedDisks,
+            invariants::VIOLATION_EXIT_CODE,
+            operator::{AdminInvocation, Loss},
             servers::require_data_node,
         },
         world::{
@@ -37,7 +39,7 @@ use crate::{
         },
     },
     spec::{
-        operator::{Admin, Command, ProcedureAction, ProcedureStep, SAME},
+        operator::{Admin, Command, OTHERS, ProcedureAction, ProcedureStep, SAME},
         settings::Variables,
     },
 };
@@ -147,6 +149,7 @@ pub fn execute(world: &mut World<'_>, disks: &PreparedDisks, invocation: AdminIn
 
     world.operator_mut().set_in_procedure(false);
     world.record_fact(invocation.node, Fact::AdminEnded { name: Text::from(table_name) });
+    world.note_finished_admin(invocation.admin);
     world.run_stage(Stage::Resume)
 }
 
@@ -243,7 +246,7 @@ fn resolve_nodes(world: &World<'_>, name: &str, target: usize, peers: &[usize]) 
     }
     match name {
         SAME => Some(vec![target]),
-        "others" => Some(peers.to_vec()),
+        OTHERS => Some(peers.to_vec()),
         "all" => Some(members),
         _ => None,
     }
@@ -454,9 +457,11 @@ fn prepare_for_loss(
     may_lose: Option<bool>,
 ) -> Result<(), Stop> {
     let Some(survivors) = procedure.losses.survivors_if_lossy(world.machines(), lost, may_lose) else {
+        world.operator_mut().note_loss(Loss::Machine);
         procedure.losses.forbid_loss(world, &procedure.table.name);
         return Ok(());
     };
+    world.operator_mut().note_loss(Loss::Writes);
 
     let preferred_survivor =
         if survivors.contains(&procedure.target) { Some(procedure.target) } else { survivors.first().copied() };

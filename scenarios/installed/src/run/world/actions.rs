@@ -268,6 +268,11 @@ impl World<'_> {
         self.pairs.note(&self.core, &self.faults, &self.servers, activity);
     }
 
+    /// Records, for coverage reports, that the admin table with this index has succeeded.
+    pub fn note_finished_admin(&mut self, admin: usize) {
+        self.pairs.note_finished(&self.core, &self.faults, &self.servers, admin);
+    }
+
     /// Tolerates certain server exits if they occur after a `hold` step suspended one of the server's threads for a
     /// long time. `sites` identifies the exits by the last part of their fingerprints. Extra runs showed that the
     /// suspension alone causes them, as it would with a watchdog.

@@ -96,7 +96,9 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
 
     // Collect the results of the admin commands and invariants that run in the background.
     world.admin_attempts.poll(&mut world.core, &world.programs, &world.servers, &world.faults);
-    world.operator.collect_results(&mut world.core, &mut world.programs)?;
+    for admin in world.operator.collect_results(&mut world.core, &mut world.programs)? {
+        world.note_finished_admin(admin);
+    }
     let (queries, mut context) = world.queries_with_context();
     queries.collect_results(&mut context)
 }

@@ -1,7 +1,8 @@
 //! Resolves the `node` field of a plan step to a node.
 //!
 //! The field can hold the name or the kind of a node, a role such as `leader`, `busiest` or `second-busiest` by network
-//! traffic, or `same` for the node of the preceding step or event.
+//! traffic, `same` for the node of the preceding step or event, or `faulted` and `others` for the node of the last
+//! fault and its peers.
 
 use harness::plan::Nanos;
 
@@ -14,13 +15,25 @@ use crate::{
     },
     spec::{
         obligations::ObligationKind,
-        operator::{BUSIEST_TARGETS, SAME},
+        operator::{BUSIEST_TARGETS, FAULTED, OTHERS, SAME},
         steps::StepKind,
     },
 };
 
 /// The timeout for the command that prints which node has a role, such as `leader`.
 const ROLE_COMMAND_TIMEOUT: Nanos = Nanos::secs(5);
+
+/// Resolves `name` as [`resolve_target`] does, but returns all of the nodes that `others` stands for.
+pub fn resolve_targets(
+    world: &mut World<'_>,
+    position: usize,
+    name: &str,
+) -> Result<Result<Vec<usize>, NoEffect>, Stop> {
+    if name == OTHERS && !is_declared(&world.core, name) {
+        return Ok(peers_of_faulted(&world.core, position));
+    }
+    Ok(resolve_target(world, position, name)?.map(|node| vec![node]))
+}
 
 /// Resolves `name`, the `node` field of the plan step at `position`, to a node. For a role, this runs a command, and so
 /// advances simulated time. The inner error says why no node matches.
@@ -29,8 +42,7 @@ pub fn resolve_target(world: &mut World<'_>, position: usize, name: &str) -> Res
         return Ok(Ok(replacement_node(&world.core, position, node).unwrap_or(node)));
     }
 
-    // A role in the system file takes precedence over `busiest` and `second-busiest`.
-    let is_role = world.core.system.operator.roles.iter().any(|(role, _)| role == name);
+    let is_role = is_declared(&world.core, name);
     if !is_role && let Some(rank) = BUSIEST_TARGETS.iter().position(|keyword| *keyword == name) {
         let mut candidates = world.core.machines.members();
         candidates.retain(|node| world.servers.is_running(*node) && !world.core.system.nodes[*node].is_kept_up);
@@ -42,7 +54,33 @@ pub fn resolve_target(world: &mut World<'_>, position: usize, name: &str) -> Res
         let earlier_node = world.core.implied_node(position).filter(|node| !world.core.system.nodes[*node].is_kept_up);
         return Ok(earlier_node.ok_or(NoEffect::NoEarlierMachine));
     }
-    Ok(resolve_role(world, name)?.map_err(NoEffect::Role))
+    match name {
+        FAULTED if !is_role => Ok(faulted_node(&world.core, position)),
+        OTHERS if !is_role => Ok(peers_of_faulted(&world.core, position).map(|peers| peers[0])),
+        _ => Ok(resolve_role(world, name)?.map_err(NoEffect::Role)),
+    }
+}
+
+/// Whether the system file has a machine or a role with this name, which then takes precedence over a keyword.
+fn is_declared(core: &Core<'_>, name: &str) -> bool {
+    !core.machines.resolve_name(name).is_empty() || core.system.operator.roles.iter().any(|(role, _)| role == name)
+}
+
+/// Returns the node that the last fault hit, among the steps that lead up to the one at `position`.
+fn faulted_node(core: &Core<'_>, position: usize) -> Result<usize, NoEffect> {
+    let is_fault = |step: &usize| {
+        let kind = core.plan.steps[*step].action.step_kind();
+        !kind.is_passive() && ![StepKind::Admin, StepKind::Upgrade].contains(&kind)
+    };
+    let mut earlier = std::iter::successors(core.preceding_step(position), |step| core.preceding_step(*step));
+    let node = earlier.find(is_fault).and_then(|fault| core.affected_node(fault));
+    node.filter(|node| !core.system.nodes[*node].is_kept_up).ok_or(NoEffect::NoEarlierMachine)
+}
+
+/// Returns at least one node.
+fn peers_of_faulted(core: &Core<'_>, position: usize) -> Result<Vec<usize>, NoEffect> {
+    let peers = core.machines.peers(faulted_node(core, position)?);
+    if peers.is_empty() { Err(NoEffect::TooFewMachinesUp) } else { Ok(peers) }
 }
 
 /// Redirects the fault of the plan step at `position` after all data has moved to spare nodes, as in a restore. Returns

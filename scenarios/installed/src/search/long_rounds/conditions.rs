@@ -103,7 +103,7 @@ impl LongRounds<'_, '_> {
     /// condition `goal`: mixed releases, upgraded or rolled back. If there is nothing to roll back yet, they upgrade
     /// some machines first.
     pub(super) fn change_releases(&mut self, goal: Condition) {
-        if goal == Condition::RolledBack && self.upgraded.is_empty() {
+        if goal == Condition::RolledBack && self.chain.upgraded.is_empty() {
             let first_goal = self.chain.builder.pick(&[Condition::MixedReleases, Condition::Upgraded]);
             self.change_releases(first_goal);
             self.let_clients_work();
@@ -119,10 +119,10 @@ impl LongRounds<'_, '_> {
 
         for (index, node) in nodes.iter().enumerate() {
             let should_be_upgraded = index < upgraded_count;
-            if should_be_upgraded == self.upgraded.contains(node) {
+            if should_be_upgraded == self.chain.upgraded.contains(node) {
                 continue;
             }
-            let action @ Action::Upgrade { .. } = self.release_change_action(node) else { continue };
+            let action @ Action::Upgrade { .. } = self.chain.release_change_action(node) else { continue };
             self.chain.then(action);
 
             // A program may take a long time to stop, and the next change must not overtake this one.
@@ -130,26 +130,5 @@ impl LongRounds<'_, '_> {
             let gap = self.time_between(self.unit_divided_by(50), self.unit_divided_by(3));
             self.chain.delay(gap);
         }
-    }
-
-    /// Returns the action that upgrades `preferred_node`, or rolls it back if it already runs the upgraded release, and
-    /// notes that change. If that machine has no second release, this picks another one.
-    ///
-    /// If the system does not support the rollback, this returns a `mark`, which does nothing.
-    pub(super) fn release_change_action(&mut self, preferred_node: &str) -> Action {
-        let candidates = self.chain.builder.upgradable_nodes();
-        let is_upgradable = candidates.iter().any(|node| node == preferred_node);
-        let node = if is_upgradable { preferred_node.to_owned() } else { self.chain.builder.pick(&candidates) };
-
-        let is_rollback = self.upgraded.contains(&node);
-        if is_rollback && !self.chain.builder.system.has_rollback {
-            return Action::Mark {};
-        }
-        if is_rollback {
-            self.upgraded.remove(&node);
-        } else {
-            self.upgraded.insert(node.clone());
-        }
-        Action::Upgrade { node: Target::new(node), back: is_rollback }
     }
 }

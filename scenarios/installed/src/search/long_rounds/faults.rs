@@ -120,7 +120,7 @@ impl LongRounds<'_, '_> {
         };
 
         match (kind, scope) {
-            (StepKind::Upgrade, _) => vec![self.release_change_action(&round.main_node)],
+            (StepKind::Upgrade, _) => vec![self.chain.release_change_action(&round.main_node)],
             (StepKind::Hold, _) => vec![Action::Hold { lasting }],
             (StepKind::FailedCall, _) => vec![Action::FailedCall {}],
             (_, FaultScope::Same | FaultScope::All) if LINK_FAULTS.contains(&kind) => {

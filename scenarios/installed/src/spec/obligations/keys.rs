@@ -99,7 +99,7 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("role", &["NAME"], Coverage::Declared(ObligationKind::Role, "[role]\nleader = 'x'")),
     ("admin", &["command"], Coverage::Declared(ObligationKind::Admin, "[admin.a]\ncommand = 'x'")),
     ("admin", &["steps"], Coverage::Declared(ObligationKind::Admin, "[admin.a]\nsteps = [{ do = 'kill' }]")),
-    ("admin", &["node", "local", "machines", "drawn", "timeout"], PART_OF_ADMIN_TABLE),
+    ("admin", &["node", "local", "machines", "drawn", "timeout", "exclusive", "atomic"], PART_OF_ADMIN_TABLE),
     (
         "do",
         &["run", "check", "stop", "kill", "start", "restart", "lose", "wipe", "remember", "wait", "admin"],

@@ -23,8 +23,8 @@ use harness::{
 
 use crate::{
     check::{
-        ACKNOWLEDGED, CLIENT_AGREES, COMES_BACK, CheckerTag, INVARIANTS, NO_ALARMS, SURVIVES, TEST_CASES, TEST_PASSES,
-        evidence::KEY_WORKLOAD, has_tag, ledger::LOST_REMOVAL, shards::LOST_COPY,
+        ACKNOWLEDGED, CLIENT_AGREES, COMES_BACK, CheckerTag, INVARIANTS, NO_ALARMS, PROCEDURES_END, SURVIVES,
+        TEST_CASES, TEST_PASSES, evidence::KEY_WORKLOAD, has_tag, ledger::LOST_REMOVAL, shards::LOST_COPY,
     },
     facts::LineChange,
     run::used::RunNotes,
@@ -149,6 +149,7 @@ pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
         Some(ExcuseTerm::FailedCall) => is_server_failure || checker == NO_ALARMS,
         Some(ExcuseTerm::Loss) => !has_tag(checker, CheckerTag::UnaffectedByAllowedLoss),
         Some(ExcuseTerm::EmptyDisk) => checker == INVARIANTS,
+        Some(ExcuseTerm::CommandInLoss) => [INVARIANTS, PROCEDURES_END].contains(&checker),
         Some(ExcuseTerm::IgnoredLines) => {
             checker == SURVIVES && is_failure_about_lines(excuse.name(0), excuse.name(1), failure)
         }

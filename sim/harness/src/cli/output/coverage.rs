@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
+use super::text::inline;
 use crate::{
     any::AnySystem,
     cli::campaign::{
@@ -13,6 +14,7 @@ use crate::{
         },
         known::KNOWN,
     },
+    evidence::{Evidence, Row},
     run::{Asked, Target},
     verdict::Class,
 };
@@ -43,11 +45,23 @@ pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole_
     row("failpoints fired", listed(&mut totals.points_fired.iter()));
     let sites_reached = system.sites.iter().filter(|site| totals.points_reached.contains_key(site.name())).count();
     row("failpoints passed", format!("{sites_reached} of {}", system.sites.len()));
+    let mut unreached_marks = system.marks.clone();
+    unreached_marks.retain(|mark| !totals.points_reached.contains_key(*mark));
+    if !system.marks.is_empty() {
+        row("marks reached", format!("{} of {}", system.marks.len() - unreached_marks.len(), system.marks.len()));
+    }
+    if !unreached_marks.is_empty() {
+        row("never reached: mark", unreached_marks.join(", "));
+    }
 
     let success_ratio =
         |(kind, requests): (&String, &Asked)| format!("{kind} {}/{}", requests.succeeded, requests.asked);
     row("requests succeeded", join_or_none(totals.operations_by_kind.iter().map(success_ratio).collect()));
-    row("facts reported", format!("{} kinds", totals.facts.len()));
+    let unfinished = never_finished_in_absence(&totals.evidence);
+    if !unfinished.is_empty() {
+        row("never finished", format!("while a machine was away: {}", inline(&unfinished.join(", "))));
+    }
+    row("facts reported", format!("{} kinds; `--json` counts each", totals.facts.len()));
     row("checkers used", format!("{} of {}", totals.checks.len(), system.checkers.len()));
     if let Some(chance) = totals.states.chance_of_new(totals.runs) {
         let distinct = totals.states.distinct();
@@ -59,6 +73,16 @@ pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole_
     }
     text.push_str(&unreached_lines(totals, gaps, is_whole_search));
     text
+}
+
+/// Returns the admin operations that no run finished while a machine was away.
+fn never_finished_in_absence(evidence: &Evidence) -> Vec<&str> {
+    let is_unfinished = |name: &String| evidence.count(&Row::FinishedInAbsence(name.clone(), true)) == 0;
+    let names = evidence.rows().filter_map(|(row, _)| match row {
+        Row::FinishedInAbsence(name, false) if is_unfinished(name) => Some(name.as_str()),
+        _ => None,
+    });
+    names.collect()
 }
 
 /// Joins items with commas, or returns "none" if there are no items.

@@ -1,12 +1,12 @@
 //! A covering array: an order for combinations of options that tries every option first, then every pair of options,
-//! and then every triple. Long rounds take their options from it.
+//! and then every triple.
 //!
 //! A greedy construction would need all earlier rows. These rows form an orthogonal array instead, so each one can be
 //! computed from its number alone. For a prime `p`, the row `(a, b, c)` has the symbol `a + b·j + c·j²` (mod `p`) in
 //! column `j`. Any three values determine a polynomial of degree two. So the first `p` rows contain every option, the
 //! first `p²` every pair, and the first `p³` every triple. A new *pass* then starts with different permutations.
 
-use harness::Seed;
+use crate::Seed;
 
 /// Returns row `number` of the covering array: for each column, the index of an option. `sizes` gives the number of
 /// options in each column, and `seed` determines the order of the rows and options.
