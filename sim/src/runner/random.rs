@@ -3,16 +3,20 @@
 //! A plan is a series of *episodes*. Each begins at a random time, at an event of the recording run, or relative to an
 //! earlier episode. Each plan enables only some kinds of faults, as in swarm testing. All times have a logarithmic
 //! scale, because the generator does not know the system's timeouts.
+//!
+//! If a system has several nodes, half of its plans are [`short`] instead, and have no unrelated fault.
 
 mod episodes;
 mod failpoints;
 mod faults;
 mod menu;
+mod short;
 mod targets;
 
 use harness::{
     Plan, Seed, Stream, System,
     plan::{Between, Nanos, Ratio, Step},
+    shapes::Turn,
 };
 
 pub(crate) use self::menu::Menu;
@@ -47,6 +51,16 @@ pub(crate) fn recording_plan<S: System>(setup: S::Setup) -> Plan<S> {
 /// Adds knobs and steps to an empty plan. Returns the time within which its episodes begin.
 pub(crate) fn add_faults<S: System<Action: GeneralSteps>>(plan: &mut Plan<S>, menu: &Menu) -> Nanos {
     let root = Seed::new(plan.seed).split(SCENARIO);
+    let into_own = |step: Step<super::Action>| Step { when: step.when, action: S::Action::from_general(step.action) };
+    if let Some(limit) = menu.recovers_within {
+        knobs::set(plan, knobs::RECOVERS_WITHIN, limit);
+    }
+    if let Some((steps, lasting)) = short::draw(menu, Turn::of(plan.seed), root.split("short").stream()) {
+        add_latencies(plan, &mut root.split("knobs").stream(), Nanos::millis(5));
+        plan.steps = steps.into_iter().map(into_own).collect();
+        return lasting;
+    }
+
     let horizon = draw_horizon(&mut root.split("horizon").stream(), menu.active_for);
     let stream = &mut root.split("knobs").stream();
     let is_slow = stream.ratio(1, 8);
@@ -59,12 +73,7 @@ pub(crate) fn add_faults<S: System<Action: GeneralSteps>>(plan: &mut Plan<S>, me
         }
     }
     knobs::set(plan, knobs::RUN_FOR, horizon);
-    if let Some(limit) = menu.recovers_within {
-        knobs::set(plan, knobs::RECOVERS_WITHIN, limit);
-    }
-
-    let steps = episodes::draw(menu, horizon, root).into_iter();
-    plan.steps = steps.map(|step| Step { when: step.when, action: S::Action::from_general(step.action) }).collect();
+    plan.steps = episodes::draw(menu, horizon, root).into_iter().map(into_own).collect();
     horizon
 }
 

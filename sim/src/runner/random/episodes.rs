@@ -8,7 +8,9 @@ use harness::{
 use super::{
     Menu, Target,
     faults::{self, Episode, Steps},
-    log_uniform, one_of, rounded, time,
+    log_uniform, one_of, rounded,
+    short::ARGUMENTS,
+    time,
 };
 use crate::{
     disk::CrashKeep,
@@ -18,9 +20,6 @@ use crate::{
 const EPISODES_MAX: u64 = 24;
 const OPERATIONS_MAX: u64 = 12;
 const SERIES_MAX: u64 = 5;
-
-/// The `argument` of an admin operation is below this.
-const ARGUMENTS: u64 = 100;
 
 /// Draws the steps of a plan. Its episodes begin within `horizon`.
 pub(super) fn draw(menu: &Menu, horizon: Nanos, root: Seed) -> Vec<Step<Action>> {

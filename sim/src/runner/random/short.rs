@@ -1,0 +1,327 @@
+//! Turns the [shapes](harness::shapes) into general steps, for a system that declares its roles and operations.
+//!
+//! The runner does not know how long the system takes to elect a leader or to catch up, so each plan draws a pace.
+
+use harness::{
+    Stream,
+    plan::{Endpoint, Nanos, Node, On, Sides, Step, When},
+    shapes::{self, Move, Recipient, Round, Vocabulary},
+};
+
+use super::{Menu, one_of, time};
+use crate::{
+    disk::CrashKeep,
+    runner::{Action, FilterAction, MessageKind, Operation, Release},
+};
+
+/// Starting and checking the system cost as much as a round, so a plan has several.
+const ROUNDS: u64 = 2;
+
+/// The `argument` of an admin operation is below this.
+pub(super) const ARGUMENTS: u64 = 100;
+
+/// A way in which a node lags, or keeps an operation open.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    Isolated,
+    /// Clients still reach it.
+    Apart,
+    Mute,
+    Deaf,
+    Paused,
+    Down,
+    HungDisk,
+    HeldTask,
+    /// One kind of message does not reach it, or does not leave it.
+    Filtered,
+}
+
+impl Way {
+    const ALL: [(Self, &str); 9] = [
+        (Self::Isolated, "isolate"),
+        (Self::Apart, "partition"),
+        (Self::Mute, "partition"),
+        (Self::Deaf, "partition"),
+        (Self::Paused, "pause"),
+        (Self::Down, "power-loss"),
+        (Self::HungDisk, "hang-disk"),
+        (Self::HeldTask, "hold-task"),
+        (Self::Filtered, "filter"),
+    ];
+
+    fn available(menu: &Menu) -> Vec<Self> {
+        let is_possible = |way: Self| match way {
+            Self::Down => menu.has("crash") && menu.has("restart"),
+            Self::HeldTask => !menu.tasks.is_empty(),
+            _ => true,
+        };
+        Self::ALL.into_iter().filter(|(way, kind)| menu.has(kind) && is_possible(*way)).map(|(way, _)| way).collect()
+    }
+}
+
+/// Returns the steps of a turn's plan, and about how long they take. Returns `None` if no shape has this turn.
+pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Option<(Vec<Step<Action>>, Nanos)> {
+    let ways = Way::available(menu);
+    if menu.nodes.len() < 2 || ways.is_empty() || !menu.has("note") || !menu.has("heal") {
+        return None;
+    }
+    let holds: Vec<Way> = ways.iter().copied().filter(|way| *way != Way::Down).collect();
+    let operations = if menu.has("admin") { menu.operations.len() } else { 0 };
+    let has_releases = menu.upgrade.is_some() && menu.has("upgrade") && menu.has("restart");
+    let laggards = menu.nodes.len();
+    let vocabulary = Vocabulary { laggards, lags: ways.len(), holds: holds.len(), operations, has_releases };
+    let (shape, number): (fn(&Vocabulary, u64) -> Round, _) = match turn {
+        shapes::Turn::Own(_) => return None,
+        shapes::Turn::Overlap(number) if operations > 0 && !holds.is_empty() => (shapes::overlap, number),
+        // These numbers are far from those of the other lags.
+        shapes::Turn::Overlap(number) => (shapes::lag, number ^ 1 << 40),
+        shapes::Turn::Lag(number) => (shapes::lag, number),
+    };
+
+    let pace = time(&mut stream, Nanos::millis(200), Nanos::secs(3));
+    let steps = vec![Step { when: When::At(pace), action: Action::Note {} }];
+    let (laggard, upgraded) = (String::new(), Vec::new());
+    let mut chain = Chain {
+        menu,
+        stream,
+        pace,
+        steps,
+        last: 1,
+        wait: Nanos::ZERO,
+        total: pace,
+        laggard,
+        needs_election: false,
+        upgraded,
+    };
+    for index in 0..ROUNDS {
+        let round = shape(&vocabulary, number.wrapping_mul(ROUNDS).wrapping_add(index));
+        chain.laggard.clone_from(&menu.nodes[round.laggard]);
+        let mut is_down = false;
+        for next in round.moves {
+            match next {
+                Move::Lag(way) => {
+                    is_down = ways[way] == Way::Down;
+                    chain.begin_lag(ways[way]);
+                }
+                Move::Hold(way, operation) => chain.hold(holds[way], operation),
+                Move::Return | Move::ReturnInSilence => chain.end_lag(is_down, next == Move::ReturnInSilence),
+                _ => chain.add(next),
+            }
+        }
+    }
+    chain.then(Action::Note {});
+    Some((chain.steps, chain.total))
+}
+
+/// Steps that each follow the one before. Those that wait for a fact branch off, because the fact may not come.
+struct Chain<'a> {
+    menu: &'a Menu,
+    stream: Stream,
+    /// The time that the plan allows for an election, or for catching up.
+    pace: Nanos,
+    steps: Vec<Step<Action>>,
+    /// The step that the next one follows, and the time between them.
+    last: u64,
+    wait: Nanos,
+    total: Nanos,
+    laggard: String,
+    /// Whether a lag has just begun, so that the others may need a new leader.
+    needs_election: bool,
+    /// The nodes that run the newer release.
+    upgraded: Vec<String>,
+}
+
+impl Chain<'_> {
+    fn add(&mut self, next: Move) {
+        if !matches!(next, Move::Start(_)) && std::mem::take(&mut self.needs_election) {
+            self.wait_for(1, 1);
+        }
+        match next {
+            Move::WriteFew => self.wait_for(1, 8),
+            Move::WriteMany => self.wait_for(2, 1),
+            Move::Run(operation) => self.calls(operation).into_iter().for_each(|call| self.then(call)),
+            Move::Start(operation) => self.start(operation),
+            Move::Disrupt(_) => self.disrupt(),
+            Move::ChangeLeader => {
+                let node = Node::new(self.leader());
+                self.then_if_allowed(Action::Pause { node, lasting: Some(self.pace) }, "pause");
+                self.wait_for(2, 1);
+            }
+            Move::ChangeRelease => self.change_release(),
+            Move::Idle => {
+                self.pause_clients(Nanos(8 * self.pace.0));
+                self.wait_for(8, 1);
+            }
+            Move::Restart => {
+                let (node, keep) = (Node::new(&self.laggard), CrashKeep::Seeded);
+                self.then_if_allowed(Action::PowerLoss { node, keep, down: Nanos::ZERO }, "power-loss");
+            }
+            Move::Check => self.wait_for(1, 1),
+            Move::Lag(_) | Move::Hold(..) | Move::Return | Move::ReturnInSilence => unreachable!("`draw` adds these"),
+        }
+    }
+
+    fn push(&mut self, when: When, action: Action) -> u64 {
+        self.steps.push(Step { when, action });
+        self.steps.len() as u64
+    }
+
+    fn then(&mut self, action: Action) {
+        let when = When::After { step: self.last, wait: std::mem::take(&mut self.wait) };
+        self.last = self.push(when, action);
+    }
+
+    fn then_if_allowed(&mut self, action: Action, kind: &str) {
+        if self.menu.has(kind) {
+            self.then(action);
+        }
+    }
+
+    /// Waits for a fraction of the pace.
+    fn wait_for(&mut self, numerator: u64, denominator: u64) {
+        let time = self.pace.0 * numerator / denominator;
+        (self.wait.0, self.total.0) = (self.wait.0 + time, self.total.0 + time);
+    }
+
+    /// Returns the number of a step that happens now, from which other steps can branch off.
+    fn fork(&mut self) -> u64 {
+        if self.wait > Nanos::ZERO {
+            self.then(Action::Note {});
+        }
+        self.last
+    }
+
+    fn others(&self) -> Vec<String> {
+        self.menu.nodes.iter().filter(|node| **node != self.laggard).cloned().collect()
+    }
+
+    /// Returns a role, or else any node that does not lag.
+    fn leader(&mut self) -> String {
+        let (role, others) = (self.stream.pick(&self.menu.roles), self.others());
+        role.map_or_else(|| one_of(&mut self.stream, &others), |role| (*role).to_owned())
+    }
+
+    fn calls(&mut self, shapes::Operation { kind, on }: shapes::Operation) -> Vec<Action> {
+        let nodes = match on {
+            Recipient::Laggard => vec![self.laggard.clone()],
+            Recipient::Leader => vec![self.leader()],
+            Recipient::Others => self.others(),
+        };
+        let operation = Operation::new(self.menu.operations[kind]);
+        let call = |node| Action::Admin {
+            operation: operation.clone(),
+            node: Node::new(node),
+            argument: self.stream.below(ARGUMENTS),
+        };
+        nodes.into_iter().map(call).collect()
+    }
+
+    /// Starts an operation, and continues a moment later.
+    fn start(&mut self, operation: shapes::Operation) {
+        let step = self.fork();
+        for call in self.calls(operation) {
+            self.push(When::After { step, wait: Nanos::ZERO }, call);
+        }
+        self.wait = time(&mut self.stream, Nanos::micros(100), Nanos(self.pace.0 / 4));
+    }
+
+    fn fault(&mut self, way: Way, name: &str) -> Action {
+        let (node, lasting) = (Node::new(name), None);
+        // A role is only on its own side, although the other side names its node too.
+        let others = self.menu.nodes.iter().filter(|other| *other != name).map(Endpoint::new).collect();
+        let own = vec![Endpoint::new(name)];
+        match way {
+            Way::Isolated => Action::Isolate { node, lasting },
+            Way::Apart => Action::Partition { sides: Sides(vec![own, others]), symmetric: true, lasting },
+            Way::Deaf if name == self.laggard => {
+                Action::Partition { sides: Sides(vec![others, own]), symmetric: false, lasting }
+            }
+            Way::Mute | Way::Deaf => Action::Partition { sides: Sides(vec![own, others]), symmetric: false, lasting },
+            Way::Paused => Action::Pause { node, lasting },
+            Way::Down => Action::Crash { node, keep: CrashKeep::Seeded },
+            Way::HungDisk => Action::HangDisk { node, lasting },
+            Way::HeldTask => Action::HoldTask { node, task: one_of(&mut self.stream, &self.menu.tasks), lasting },
+            Way::Filtered => {
+                let message = self.stream.pick(&self.menu.messages).map(|kind| MessageKind::new(*kind));
+                let (from, to) = if self.stream.ratio(1, 2) { (Some(node), None) } else { (None, Some(node)) };
+                Action::Filter { action: FilterAction::Hold, message, from, to, delay: None, count: None, lasting }
+            }
+        }
+    }
+
+    fn begin_lag(&mut self, way: Way) {
+        let fault = self.fault(way, &self.laggard.clone());
+        self.then(fault);
+        self.needs_election = true;
+    }
+
+    fn hold(&mut self, way: Way, operation: shapes::Operation) {
+        match self.next_fact(Nanos(self.pace.0 / 4)).filter(|_| self.stream.ratio(1, 2)) {
+            Some(on) => {
+                let fault = self.fault(way, "reporter");
+                self.push(When::On(on), fault);
+            }
+            None => {
+                let fault = self.fault(way, &self.laggard.clone());
+                self.then(fault);
+            }
+        }
+        self.start(operation);
+        self.wait_for(1, 4);
+    }
+
+    fn end_lag(&mut self, is_down: bool, is_silent: bool) {
+        self.then(Action::Heal {});
+        if is_down {
+            self.then(Action::Restart { node: Node::new(&self.laggard), release: None });
+        }
+        if is_silent {
+            self.pause_clients(self.pace);
+        }
+    }
+
+    fn pause_clients(&mut self, lasting: Nanos) {
+        if !self.menu.clients.is_empty() {
+            self.then_if_allowed(Action::PauseClients { lasting: Some(lasting) }, "pause-clients");
+        }
+    }
+
+    /// Returns a condition for the next occurrence of a fact. Operations mostly cause those that the recording lacks.
+    fn next_fact(&mut self, within: Nanos) -> Option<On> {
+        let facts: Vec<_> = self.menu.targets.iter().filter(|target| target.component != "disk").collect();
+        let unseen: Vec<_> = facts.iter().copied().filter(|target| target.sightings.is_empty()).collect();
+        let facts = if unseen.is_empty() || self.stream.ratio(1, 3) { facts } else { unseen };
+        let on = self.stream.pick(&facts)?.on.clone();
+        Some(On { within, ..on }.after(self.fork()))
+    }
+
+    fn disrupt(&mut self) {
+        let (node, down) = (Node::new("reporter"), time(&mut self.stream, Nanos::millis(1), self.pace));
+        let faults = [
+            ("power-loss", Action::PowerLoss { node: node.clone(), keep: CrashKeep::Seeded, down }),
+            ("isolate", Action::Isolate { node, lasting: Some(down) }),
+        ];
+        let allowed: Vec<Action> = faults.into_iter().filter(|(kind, _)| self.menu.has(kind)).map(|it| it.1).collect();
+        if let Some(fault) = self.stream.pick(&allowed).cloned()
+            && let Some(on) = self.next_fact(self.pace)
+        {
+            self.push(When::On(on), fault);
+        }
+    }
+
+    /// Upgrades the nodes that do not lag, or rolls them back if they are upgraded.
+    fn change_release(&mut self) {
+        let Some((old, new)) = self.menu.upgrade else { return };
+        let others = self.others();
+        let is_rollback = self.menu.has_rollbacks && others.iter().any(|node| self.upgraded.contains(node));
+        for node in others {
+            if self.upgraded.contains(&node) == is_rollback {
+                let release = Some(Release::new(if is_rollback { old } else { new }));
+                self.then(Action::Restart { node: Node::new(&node), release });
+                self.upgraded.retain(|other| *other != node);
+                self.upgraded.extend((!is_rollback).then_some(node));
+            }
+        }
+        self.wait_for(1, 1);
+    }
+}
