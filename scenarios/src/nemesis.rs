@@ -22,7 +22,7 @@ use crate::{
     Store,
     cluster::Cluster,
     event::NodeId,
-    plan::Action,
+    plan::{Action, knobs},
     run::phases,
     sim_env::{
         ActiveFault, Actor, ProcessId, Rule, Runner, Steps,
@@ -118,6 +118,15 @@ impl Hooks<Store> for StoreHooks {
                 self.cluster.start_as(node.as_str(), release.as_ref().map(|release| release.as_str()), *prepared);
             }
             Action::Write { .. } | Action::Read { .. } | Action::ExpectLeader { .. } => self.request(action, steps),
+            _ if self.cluster.plan().knobs.get(knobs::OPERATOR_WAITS) => {
+                let (admin, command) = (self.admin.clone(), AdminCommand::Step(action.clone()));
+                let recorder = self.cluster.recorder().clone();
+                steps.spawn_before_followers(async move {
+                    if let Err(why) = admin.carry_out(command).await {
+                        recorder.step_did_nothing(position, why);
+                    }
+                });
+            }
             _ => self.admin.step(action.clone(), position),
         }
         (Vec::new(), None)

@@ -10,7 +10,7 @@
 //! | `focus` | the store and the key that most steps concern |
 //! | `step_group` | steps that belong together |
 //! | `regions` | corrects commands that could have no effect |
-//! | `facts` | the facts for which steps wait |
+//! | `facts`, `effects` | the facts for which steps wait, and those that steps cause |
 //! | `failpoints` | failpoints, and slow components |
 //! | `faults` | faults of processes and of the network |
 //! | `narrow` | faults that affect one kind of message, one task or one file |
@@ -30,6 +30,7 @@
 pub mod cached;
 pub mod commands;
 pub mod divergence;
+pub mod effects;
 pub mod elections;
 pub mod facts;
 pub mod failpoints;

@@ -13,6 +13,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `short` | the lags and overlaps, which take half of the seeds; the other files concern the other half |
 //! | `theme` | areas on which plans concentrate |
 //! | `shape` | the cluster and the workload |
 //! | `knobs` | the knobs |
@@ -33,11 +34,15 @@ mod limits;
 mod opening;
 mod schedule;
 mod shape;
+mod short;
 mod strikes;
 mod theme;
 mod topology;
 
-use harness::Seed;
+use harness::{
+    Seed,
+    shapes::{self, Turn},
+};
 
 pub use self::limits::{EXCLUDED, KNOBS_LEFT};
 // The first release had it here.
@@ -80,6 +85,15 @@ struct ScheduledGroup {
 
 /// The plan of a seed.
 pub fn generate(seed: u64) -> Plan {
+    match Turn::of(seed) {
+        Turn::Lag(number) => short::generate(seed, shapes::lag, number),
+        Turn::Overlap(number) => short::generate(seed, shapes::overlap, number),
+        Turn::Own(number) => Plan { seed, ..long_plan(number + 1) },
+    }
+}
+
+/// Returns a plan with a theme, or one that mixes everything.
+fn long_plan(seed: u64) -> Plan {
     let root = Seed::new(seed).split("swarm");
     let theme = Theme::of(seed);
     let mut builder = PlanBuilder::new(shape::draw(seed, root), root);
@@ -123,6 +137,7 @@ pub fn generate(seed: u64) -> Plan {
             }
         }
     }
+    schedule::await_only_effects(&mut groups, builder.seed("effects"));
     schedule.add_collisions(&mut groups, builder.seed("collisions"));
     let mut stream = builder.stream("strikes");
     if stream.ratio(1, if theme.is_some() { 8 } else { 2 }) {

@@ -170,4 +170,6 @@ harness::knobs! {
     CLIENT_SCAN_LIMIT "client.scan-limit": u64 = 1_000, 1 => 1_000_000;
     /// How long a client tries one operation, with all its attempts.
     CLIENT_DEADLINE "client.deadline": Nanos = Nanos::secs(5), Nanos::millis(1) => Nanos::secs(600);
+    /// Whether the steps `after` a command, such as `split`, wait until that command has ended.
+    OPERATOR_WAITS "operator.waits": bool = false, false => true;
 }

@@ -3,36 +3,58 @@
 use harness::Stream;
 use node::store::site as store_site;
 
-use super::{facts, failpoints, faults, focus::Focus, step_group::*};
+use super::{effects, failpoints, faults, focus::Focus, step_group::*};
 use crate::plan::{
-    Action, Cluster, DiskFault, Nanos, Node,
+    Action, Cluster, DiskFault, Key, Nanos, Node, On,
     builder::{failpoint, one_of},
 };
 
+/// The store that has a role, such as `leader`, in the region of a key.
+pub fn role(role: &str, key: &Key) -> Node {
+    Node::new(format!("{role} of {}", key.as_str()))
+}
+
+/// The leader or a follower.
+fn voter(key: &Key, stream: &mut Stream) -> Node {
+    role(one_of(stream, &["leader", "follower", "follower"]), key)
+}
+
+pub fn remove_peer(key: Key, stream: &mut Stream) -> Action {
+    Action::RemovePeer { store: voter(&key, stream), key }
+}
+
+/// Returns `None` if every store has a replica of every region.
+pub fn add_peer(focus: &Focus<'_>, key: Key, stream: &mut Stream) -> Option<Action> {
+    let learner = stream.ratio(1, 3);
+    focus.has_outsiders().then(|| Action::AddPeer { store: role("outsider", &key), key, learner })
+}
+
+/// Returns `None` if every store has a replica of every region.
+pub fn replace_peer(focus: &Focus<'_>, key: Key, stream: &mut Stream) -> Option<Action> {
+    focus.has_outsiders().then(|| Action::ReplacePeer { from: voter(&key, stream), to: role("outsider", &key), key })
+}
+
 /// A random admin command for a region. If there is a `store`, half of the commands concern it.
 pub fn admin_command(focus: &Focus<'_>, store: Option<&Node>, stream: &mut Stream) -> Option<Action> {
-    let node = match store {
-        Some(store) if stream.ratio(1, 2) => store.clone(),
-        _ => focus.store(stream),
-    };
-    let key = focus.key(stream);
+    admin_command_at(focus, focus.key(stream), store, stream)
+}
+
+/// The same for the region of `key`, although a split may be anywhere.
+pub fn admin_command_at(focus: &Focus<'_>, key: Key, store: Option<&Node>, stream: &mut Stream) -> Option<Action> {
+    let store = store.filter(|_| stream.ratio(1, 2)).cloned();
     let has_cache = focus.has_cache();
     Some(match stream.below(if has_cache { 14 } else { 10 }) {
         0 | 1 => Action::Split { key: focus.border(stream) },
         2 | 3 => Action::Merge { key, into: stream.ratio(1, 8).then(|| focus.border(stream)) },
-        4 => Action::TransferLeader { key, to: node },
-        5 | 6 => Action::RemovePeer { key, store: node },
-        7 => Action::AddPeer { key, store: node, learner: stream.ratio(1, 2) },
-        8 | 9 => {
-            let cluster = &focus.plan.setup.cluster;
-            let to = Cluster::store(stream.range(1..=cluster.stores + cluster.spare));
-            if to == node {
-                return None;
-            }
-            Action::ReplacePeer { key, from: node, to }
+        4 => Action::TransferLeader { to: store.unwrap_or(role("follower", &key)), key },
+        5 | 6 => Action::RemovePeer { store: store.unwrap_or(voter(&key, stream)), key },
+        7 => add_peer(focus, key, stream)?,
+        8 | 9 if focus.has_outsiders() => {
+            Action::ReplacePeer { from: store.unwrap_or(voter(&key, stream)), to: role("outsider", &key), key }
         }
-        10 => Action::CacheEvict { node: Some(node), key },
-        _ => Action::CacheLoad { node: stream.ratio(2, 3).then_some(node), key },
+        8 | 9 => return None,
+        10 => Action::CacheEvict { node: Some(store.unwrap_or(voter(&key, stream))), key },
+        _ => Action::CacheLoad { node: store.or(stream.ratio(1, 2).then(|| voter(&key, stream))), key },
     })
 }
 
@@ -54,17 +76,16 @@ pub fn command_burst(focus: &Focus<'_>, stream: &mut Stream) -> StepGroup {
     steps.into()
 }
 
-/// Faults chase a command: each follows a fact about consensus or membership after the one before.
+/// Faults chase a command: each follows a fact that the step before it causes.
 pub fn chase(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
-    let families = ["conf-", "elected", "role-", "proposed", "committed", "vote-", "leader-transfer-", "peer-"];
     let command = match stream.below(3) {
         0 => admin_command(focus, None, stream)?,
-        _ => Action::RemovePeer { key: focus.key(stream), store: focus.store(stream) },
+        _ => remove_peer(focus.key(stream), stream),
     };
-    let mut then = Vec::new();
+    let (mut then, mut cause) = (Vec::new(), command.clone());
     for _ in 0..stream.range(1..=4) {
-        let node = stream.ratio(2, 3).then(|| focus.store(stream));
-        let on = facts::fact_of(node, &families, Nanos::secs(4), stream);
+        let facts = [effects::of(&cause), &["proposed", "committed"]].concat();
+        let on = On::new(one_of(stream, &facts), Nanos::secs(4));
         let mut steps = match stream.below(5) {
             0 => vec![(Nanos::ZERO, Action::Heal {})],
             1 => one_way(focus, stream)?,
@@ -76,6 +97,7 @@ pub fn chase(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
         if stream.ratio(1, 3) {
             steps = delayed(short_pause(stream), steps);
         }
+        cause = steps.last().map_or(cause, |(_, action)| action.clone());
         then.push((on, steps));
     }
     Some(StepGroup { steps: vec![(Nanos::ZERO, command)], then })
@@ -140,14 +162,9 @@ pub fn contested_merge(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGro
 
 /// Several regions move one of their replicas, so that each has other stores.
 pub fn spread_replicas(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
-    let stores = focus.stores();
     let mut steps = Steps::new();
     for _ in 0..stream.range(2..=8) {
-        let (from, to) = (one_of(stream, &stores), one_of(stream, &stores));
-        if from != to {
-            let at = Nanos::millis(stream.range(0..=800));
-            steps.push((at, Action::ReplacePeer { key: focus.border(stream), from, to }));
-        }
+        steps.push((Nanos::millis(stream.range(0..=800)), replace_peer(focus, focus.border(stream), stream)?));
     }
     Some(steps.into())
 }

@@ -22,6 +22,9 @@ pub const POINTS_ONLY_WAIT: &[(&str, &str)] = &[
     ("snapshot-before-apply", "`return` is a failed read that stops the store, which only a disk fault may cause"),
 ];
 
+/// About the most failpoints that slow one component down, summed over all processes.
+const SITES_MAX: usize = 5;
+
 /// Sets failpoints for the whole run, in one of three plans.
 pub fn add_permanent(builder: &mut PlanBuilder) {
     if builder.stream("failpoints").ratio(2, 3) {
@@ -62,7 +65,7 @@ pub fn slow_component(
     delay_components(plan, nodes, component, lasting, &slow, stream)
 }
 
-/// Sets up to half of the failpoints of a component. Sites that cannot wait return an error
+/// Sets some of the failpoints of a component. Sites that cannot wait return an error
 /// instead.
 pub fn delay_components(
     plan: &Plan,
@@ -72,7 +75,9 @@ pub fn delay_components(
     delay: &str,
     stream: &mut Stream,
 ) -> Steps {
-    let some = sites(plan).of_component(component, delay, stream);
+    let mut some = sites(plan).of_component(component, delay, stream);
+    // Most sites are reached only by rare work, so further ones would rarely fire.
+    some.truncate(SITES_MAX.div_ceil(nodes.len().max(1)));
     let mut steps = Vec::new();
     for (node, (site, action)) in nodes.iter().flat_map(|node| some.iter().map(move |site| (node, site))) {
         steps.push((Nanos::ZERO, failpoint(node, site.name(), action)));

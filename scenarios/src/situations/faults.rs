@@ -4,7 +4,7 @@ use std::slice;
 
 use harness::Stream;
 
-use super::{commands::admin_command, facts, failpoints, focus::Focus, step_group::*};
+use super::{commands::admin_command, effects, failpoints, focus::Focus, step_group::*};
 use crate::plan::{
     Action, Cluster, Endpoint, Nanos, Node, On, Sides,
     builder::{one_of, partition},
@@ -89,8 +89,9 @@ pub fn fall_behind(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> 
     }
     let mut then = Vec::new();
     if stream.ratio(1, 2) {
-        let families = ["snapshot-", "region-state-", "merge-"];
-        let on = facts::fact_of(Some(node.clone()), &families, Nanos::secs(8), stream);
+        let commands = steps.iter().flat_map(|(_, action)| effects::of(action));
+        let caused: Vec<&str> = commands.chain(effects::CATCH_UP).copied().collect();
+        let on = On::new(one_of(stream, &caused), Nanos::secs(8)).by(&node);
         let crash = Action::Bounce { node: node.clone(), keep: keep(stream), down: any_duration(stream) };
         if stream.ratio(1, 2) {
             // The store loses power between two writes that belong together.

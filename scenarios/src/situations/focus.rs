@@ -64,6 +64,12 @@ impl<'a> Focus<'a> {
         Nanos(self.plan.knobs.get(knobs::RAFT_TICK).0 * self.plan.knobs.get(knobs::RAFT_ELECTION_TICKS))
     }
 
+    /// Whether a region may lack a replica on some store.
+    pub fn has_outsiders(&self) -> bool {
+        let cluster = &self.plan.setup.cluster;
+        cluster.stores + cluster.spare > self.plan.knobs.get(knobs::PD_REPLICAS)
+    }
+
     pub fn has_cache(&self) -> bool {
         self.plan.knobs.get(knobs::CACHE_ENABLED)
     }

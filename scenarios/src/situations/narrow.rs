@@ -5,7 +5,7 @@
 use harness::Stream;
 
 use super::{
-    commands::admin_command,
+    commands::{admin_command_at, role},
     faults::{FILES, fall_behind},
     focus::Focus,
     step_group::*,
@@ -40,8 +40,8 @@ pub fn narrow_fault(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup>
     for _ in 0..stream.range(0..=3) {
         let at = Nanos(lasting.0 / 100 * stream.range(0..=100));
         let command = match stream.below(4) {
-            0 => Some(Action::CompactLog { node: focus.store(stream), key: Some(key.clone()) }),
-            _ => admin_command(focus, Some(&node), stream).map(|command| for_region(command, &key)),
+            0 => Some(Action::CompactLog { node: role("leader", &key), key: Some(key.clone()) }),
+            _ => admin_command_at(focus, key.clone(), Some(&node), stream).map(|command| for_region(command, &key)),
         };
         steps.extend(command.map(|command| (at, command)));
     }

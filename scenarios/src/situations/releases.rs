@@ -10,29 +10,20 @@ use crate::plan::{
 };
 
 /// Stores change their releases up to three times, as the release table allows it.
-///
-/// The placement driver refuses a release that does not fit the disk of a store, but it forgets the
-/// releases of tombstones. So if the plan `has_tombstone`, each release has to fit all earlier
-/// ones.
-pub fn upgrade(plan: &Plan, has_tombstone: bool, stream: &mut Stream) -> Steps {
+pub fn upgrade(plan: &Plan, stream: &mut Stream) -> Steps {
     let release = plan.setup.cluster.release.as_str();
     let mut here = ReleaseRow::parse(release).expect("the shape draws a release of the table");
     let every = stream.ratio(2, 3).then(|| Nanos::millis(stream.range(100..=600)));
     let whole = every.map_or(0, |every| every.0) * (plan.setup.cluster.stores + plan.setup.cluster.tiflash);
     let mut steps = Vec::new();
     let mut at = Nanos::ZERO;
-    let mut earlier = vec![here];
     for _ in 0..stream.range(1..=3) {
         if stream.ratio(1, 2) {
             // The next release has to read these files.
             steps.extend(flush(plan, at));
             at = Nanos(at.0 + Nanos::millis(300).0);
         }
-        let fits = |to: &ReleaseRow, from: &ReleaseRow| {
-            to.change_from(from).is_ok() && !(has_tombstone && from.exports_raft_log_to(to))
-        };
-        let from = if has_tombstone { &earlier[..] } else { &earlier[earlier.len() - 1..] };
-        let is_possible = |to: &&ReleaseRow| to.name != here.name && from.iter().all(|from| fits(to, from));
+        let is_possible = |to: &&ReleaseRow| to.name != here.name && to.change_from(here).is_ok();
         let possible: Vec<_> = RELEASES.iter().filter(is_possible).collect();
         // At least half of the other changes go to the next later release, if there is one.
         let later = possible.iter().copied().filter(|to| to.is_later_than(here));
@@ -53,22 +44,20 @@ pub fn upgrade(plan: &Plan, has_tombstone: bool, stream: &mut Stream) -> Steps {
         at = Nanos(at.0 + whole + Nanos::millis(stream.range(800..=3_000)).0);
         if some.is_some() {
             // Either all stores change, or the changed ones return if the release table allows it.
-            let to = if !has_tombstone && here.change_from(next).is_ok() && stream.ratio(1, 2) { here } else { next };
+            let to = if here.change_from(next).is_ok() && stream.ratio(1, 2) { here } else { next };
             steps.push((at, Action::Upgrade { release: Release::new(to.name), every, stores: None }));
             at = Nanos(at.0 + whole + Nanos::millis(stream.range(800..=3_000)).0);
             here = to;
         } else {
             here = next;
         }
-        earlier.push(here);
     }
     steps
 }
 
 /// Stores run many releases in quick succession, mostly each one that follows in the order of age.
 ///
-/// Before each change, the stores write files that the next release has to read. A plan with a tour
-/// must not make a store a tombstone.
+/// Before each change, the stores write files that the next release has to read.
 pub fn release_tour(plan: &Plan, stream: &mut Stream) -> Steps {
     let stores = plan.setup.cluster.stores;
     let release = plan.setup.cluster.release.as_str();

@@ -166,27 +166,18 @@ pub const KINDS: &[Kind] = &[
         one(Action::Merge { key: focus.key(stream), into })
     }),
     kind("transfer-leader", |focus, stream| {
-        one(Action::TransferLeader { key: focus.key(stream), to: focus.store(stream) })
+        let key = focus.key(stream);
+        one(Action::TransferLeader { to: commands::role("follower", &key), key })
     }),
-    kind("add-peer", |focus, stream| {
-        let learner = stream.ratio(1, 3);
-        one(Action::AddPeer { key: focus.key(stream), store: store_or_spare(focus, stream), learner })
-    }),
-    kind("remove-peer", |focus, stream| {
-        one(Action::RemovePeer { key: focus.key(stream), store: store_or_spare(focus, stream) })
-    }),
-    kind("replace-peer", |focus, stream| {
-        let (from, to) = (focus.store(stream), store_or_spare(focus, stream));
-        if from == to {
-            return None;
-        }
-        one(Action::ReplacePeer { key: focus.key(stream), from, to })
-    }),
+    kind("add-peer", |focus, stream| one(commands::add_peer(focus, focus.key(stream), stream)?)),
+    kind("remove-peer", |focus, stream| one(commands::remove_peer(focus.key(stream), stream))),
+    kind("replace-peer", |focus, stream| one(commands::replace_peer(focus, focus.key(stream), stream)?)),
     kind("flush", |focus, stream| one(Action::Flush { node: focus.store(stream) })),
     kind("compact", |focus, stream| one(Action::Compact { node: focus.store(stream) })),
     kind("compact-log", |focus, stream| {
         let key = stream.ratio(1, 2).then(|| focus.key(stream));
-        one(Action::CompactLog { node: focus.store(stream), key })
+        let leader = key.as_ref().map(|key| commands::role("leader", key));
+        one(Action::CompactLog { node: leader.unwrap_or(focus.store(stream)), key })
     }),
     kind("gc-snapshots", |focus, stream| one(Action::GcSnapshots { node: focus.store(stream) })),
     kind("compute-hash", |focus, stream| one(Action::ComputeHash { key: focus.key(stream) })),
@@ -244,16 +235,6 @@ fn no_voter(focus: &Focus<'_>, stream: &mut Stream) -> Option<Node> {
     let tiflash = (1..=focus.plan.setup.cluster.tiflash).map(Cluster::tiflash);
     let others: Vec<Node> = tiflash.chain([Node::new(Cluster::PD)]).collect();
     stream.pick(&others).cloned()
-}
-
-/// A store with voters. It may be a spare store.
-fn store_or_spare(focus: &Focus<'_>, stream: &mut Stream) -> Node {
-    let cluster = &focus.plan.setup.cluster;
-    if stream.ratio(1, 2) {
-        Cluster::store(stream.range(1..=cluster.stores + cluster.spare))
-    } else {
-        focus.store(stream)
-    }
 }
 
 /// A store for a command to its cache, or no store for the leader. `None` if the cache is off.

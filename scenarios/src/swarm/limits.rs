@@ -9,13 +9,6 @@
 //! - If stores are lost without a recovery, no step changes the membership of a region. So each region loses only a
 //!   minority.
 //! - If TiFlash stores are lost, tables ask for no more replicas than the remaining ones can hold.
-//! - No step adds a replica on a store that leaves. Such a region would never be repaired.
-//! - The placement driver forgets a recovery when it restarts, so no step stops it during one.
-//! - During a recovery, no step removes a replica from a store that stays. Recovery counts the replicas of a region by
-//!   store, as upstream does. It mistakes a removed replica for a voter if the force leader's log no longer contains
-//!   the removal. Only `RecoverDiverged` removes such replicas, because it asks for that before the loss.
-//! - The placement driver checks releases only against the disks of its members. If a store becomes a tombstone, no
-//!   operator starts a wrong release.
 //! - If all stores change their releases, no step changes the release of a single one. The next release might not fit
 //!   it, and then the placement driver refuses the other stores.
 //! - Nothing else happens shortly before and after a restore, because all regions need leaders first.
@@ -25,7 +18,7 @@ use sorted_vector_map::SortedVectorMap;
 use super::{ScheduledGroup, topology::TopologyChange};
 use crate::{
     budget::Losses,
-    plan::{Action, Cluster, Nanos, Node, NodeChange, Plan, Sides, knobs},
+    plan::{Action, Nanos, Node, Plan, Sides, knobs},
     situations::step_group::Start,
 };
 
@@ -37,9 +30,7 @@ pub const EXCLUDED: &[(&str, &str)] = &[
     ("remove-files", "only a person deletes files, and an operator has to replace the store"),
     ("resume", "suspended processes continue by themselves"),
     ("note", "it has no effect"),
-    ("write", "the clients of the workload write all the time"),
     ("read", "the clients of the workload read all the time"),
-    ("pause-clients", "some workloads are slow enough for regions to become idle"),
     ("expect", "only the author of a plan knows what to expect"),
     ("forbid", "only the author of a plan knows what to expect"),
     ("expect-leader", "the deadline of elections covers it"),
@@ -101,20 +92,9 @@ pub(super) fn apply(plan: &Plan, changes: &[TopologyChange], mut groups: Vec<Sch
         groups.retain(|group| group.is_topology_change || !group.group.actions().any(changes_membership));
         groups.iter_mut().for_each(|group| group.group.retain(|action| !changes_membership(action)));
     }
-    if changes.iter().any(|change| change.makes_tombstone() || *change == TopologyChange::Upgrade) {
+    if changes.contains(&TopologyChange::Upgrade) {
         let changes_release = |action: &Action| matches!(action, Action::Restart { release: Some(_), .. });
         groups.retain(|group| group.is_topology_change || !group.group.actions().any(changes_release));
-    }
-    if !losses.given_up().is_empty() {
-        groups.retain(|group| !group.group.actions().any(stops_placement_driver));
-        // With several recoveries, a store that is lost later stays during the first one.
-        let recoveries: Vec<_> = groups.iter().flat_map(|group| group.group.actions().filter_map(given_up)).collect();
-        let may_stay = |action: &Action| {
-            removes_replica(action).is_none_or(|store| recoveries.iter().all(|stores| stores.contains(store)))
-        };
-        let removes_first = changes.contains(&TopologyChange::RecoverDiverged);
-        let others = groups.iter_mut().filter(|group| !(removes_first && group.is_topology_change));
-        others.for_each(|group| group.group.retain(may_stay));
     }
     if let Some(limit) = losses.tiflash_limit_of(plan) {
         for action in groups.iter_mut().flat_map(|group| group.group.actions_mut()) {
@@ -123,8 +103,7 @@ pub(super) fn apply(plan: &Plan, changes: &[TopologyChange], mut groups: Vec<Sch
             }
         }
     }
-    let may_stay = |action: &Action| action.effect().adds_replica_to.is_none_or(|store| !losses.is_leaving(store));
-    groups.iter_mut().for_each(|group| group.group.retain(|action| may_stay(action) && separates_something(action)));
+    groups.iter_mut().for_each(|group| group.group.retain(separates_something));
     groups.retain(|group| !group.group.is_empty());
     if changes.contains(&TopologyChange::Restore) {
         isolate_restore(&mut groups);
@@ -136,25 +115,6 @@ pub(super) fn apply(plan: &Plan, changes: &[TopologyChange], mut groups: Vec<Sch
 fn changes_membership(action: &Action) -> bool {
     let effect = action.effect();
     effect.adds_replica_to.is_some() || effect.removes_replica_from.is_some()
-}
-
-/// The store from which a step removes a replica without a replacement.
-fn removes_replica(action: &Action) -> Option<&Node> {
-    let effect = action.effect();
-    effect.removes_replica_from.filter(|_| effect.adds_replica_to.is_none())
-}
-
-/// The stores that a recovery gives up.
-fn given_up(action: &Action) -> Option<Vec<Node>> {
-    match action {
-        Action::UnsafeRecover { stores, .. } => Some(stores.0.clone()),
-        _ => None,
-    }
-}
-
-fn stops_placement_driver(action: &Action) -> bool {
-    let effect = action.effect();
-    effect.change == Some(NodeChange::Stop) && effect.nodes.iter().any(|node| node.as_str() == Cluster::PD)
 }
 
 /// A store without others cannot be cut off from them.

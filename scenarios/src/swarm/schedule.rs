@@ -8,13 +8,16 @@
 //! finish. So plans without a theme have quiet periods, and pauses after disruptive faults such as crashes and
 //! partitions. Neither affects groups that wait for facts.
 
+use std::collections::BTreeSet;
+
 use harness::{Seed, Stream};
 
 use super::{ScheduledGroup, theme::Theme, topology::TopologyChange};
 use crate::{
     plan::{Cluster, FactSpec, Nanos, Node, On, Plan, PlanBuilder, builder::one_of, knobs},
     situations::{
-        facts::{nth, usual_facts},
+        effects,
+        facts::{FREQUENT, nth, usual_facts},
         step_group::Start,
     },
 };
@@ -24,6 +27,23 @@ pub(super) fn can_occur(plan: &Plan, changes: &[TopologyChange], fact: &str) -> 
     let is_of_recovery = ["recovery-", "force-leader-", "demotion-"].iter().any(|family| fact.starts_with(family));
     let has_recovery = changes.iter().any(|change| change.recovers());
     (plan.knobs.get(knobs::CACHE_ENABLED) || !fact.starts_with("cache-")) && (has_recovery || !is_of_recovery)
+}
+
+/// Makes the groups that wait for a fact wait for one that a timed step causes, or that occurs all the time.
+pub(super) fn await_only_effects(groups: &mut [ScheduledGroup], seed: Seed) {
+    let timed = groups.iter().filter(|group| matches!(group.start, Start::At(_)));
+    let actions = timed.flat_map(|group| &group.group.steps).map(|(_, action)| action);
+    let caused: BTreeSet<&str> = actions.flat_map(effects::of).copied().collect();
+    let likely: Vec<&str> = caused.into_iter().chain(FREQUENT).collect();
+    for ScheduledGroup { name: (kind, number), start, .. } in groups.iter_mut().filter(|group| !group.is_fixed) {
+        let Start::Fact(on, _) = start else { continue };
+        if !likely.contains(&on.fact.as_str()) {
+            *on = On::new(one_of(&mut seed.split(*kind).split(*number).stream(), &likely), on.within);
+        }
+        if !FREQUENT.contains(&on.fact.as_str()) {
+            (on.node, on.nth) = (None, 1);
+        }
+    }
 }
 
 /// Draws when groups begin.
@@ -107,7 +127,8 @@ impl Schedule {
     pub(super) fn draw_fact(&self, node: Option<Node>, is_suitable: fn(&str) -> bool, stream: &mut Stream) -> Start {
         let names: Vec<&str> = self.facts.iter().map(|fact| fact.name).filter(|name| is_suitable(name)).collect();
         let fact = one_of(stream, &names);
-        let nth = nth(fact, stream);
+        let is_of_pd = self.facts.iter().any(|spec| spec.name == fact && spec.component == "placement");
+        let (node, nth) = (node.filter(|_| !is_of_pd), nth(fact, stream));
         let wait = if stream.ratio(1, 2) { Nanos::ZERO } else { Nanos::millis(stream.range(1..=400)) };
         Start::Fact(On { node, nth, ..On::new(fact, Nanos::millis(self.last_ms)) }, wait)
     }

@@ -57,11 +57,11 @@ mod tests {
     use harness::Seed;
 
     use super::*;
-    use crate::{plan::PlanBuilder, swarm::generate};
+    use crate::{plan::PlanBuilder, swarm::long_plan};
 
     #[test]
     fn each_fact_and_file_operation_gets_as_many_strikes_at_the_process_that_reports_it() {
-        let builder = PlanBuilder::new(generate(1), Seed::new(1));
+        let builder = PlanBuilder::new(long_plan(1), Seed::new(1));
         let (targets, focus) = (Targets::new(Nanos::secs(1), |_| true), Focus::draw(&builder));
         let (mut counts, mut stream) = (BTreeMap::<String, u64>::new(), builder.stream("a test"));
         for _ in 0..200 * targets.0.len() {

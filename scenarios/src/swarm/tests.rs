@@ -36,7 +36,7 @@ fn plans_depend_on_the_seed_alone() {
 #[test]
 fn every_kind_of_step_occurs_or_is_excluded() {
     let steps_of = |seed| generate(seed).steps.into_iter().map(|step| step.action.kind()).collect::<BTreeSet<_>>();
-    let plans: Vec<BTreeSet<&str>> = (0..300).map(steps_of).collect();
+    let plans: Vec<BTreeSet<&str>> = (0..600).map(steps_of).collect();
     let known: BTreeSet<&str> = plans.iter().flatten().copied().collect();
     for kind in Action::KINDS {
         let is_excluded = EXCLUDED.iter().any(|(what, _)| *what == kind.name);
@@ -50,7 +50,7 @@ fn every_kind_of_step_occurs_or_is_excluded() {
 #[test]
 fn every_disk_fault_occurs_or_is_excluded() {
     let mut known = BTreeSet::new();
-    for step in (0..300).flat_map(|seed| generate(seed).steps) {
+    for step in (0..300).flat_map(|seed| long_plan(seed).steps) {
         if let Action::DiskFault { kind, .. } = step.action {
             known.insert(kind.as_str());
         }
@@ -65,7 +65,7 @@ fn every_disk_fault_occurs_or_is_excluded() {
 #[test]
 fn every_knob_is_set_or_is_excluded() {
     let set = |seed| generate(seed).knobs.iter().map(|(name, _)| name).collect::<BTreeSet<_>>();
-    let known: BTreeSet<&str> = (0..300).flat_map(set).collect();
+    let known: BTreeSet<&str> = (0..600).flat_map(set).collect();
     for row in knobs::TABLE {
         let is_excluded = KNOBS_LEFT.iter().any(|(name, _)| *name == row.name);
         assert!(known.contains(row.name) != is_excluded, "`{}`", row.name);
@@ -78,7 +78,7 @@ fn every_failpoint_and_every_release_occurs() {
     let mut sites = BTreeSet::new();
     let mut releases = BTreeSet::new();
     for seed in 0..400 {
-        let plan = generate(seed);
+        let plan = long_plan(seed);
         releases.insert(plan.setup.cluster.release.as_str().to_owned());
         for step in plan.steps {
             if let Action::Failpoint { site, .. } = step.action {
@@ -113,7 +113,7 @@ fn plans_stay_within_the_fault_budget() {
 #[test]
 fn no_membership_changes_if_stores_are_lost_without_recovery() {
     let mut lossy = 0;
-    for plan in (0..400).map(generate) {
+    for plan in (0..400).map(long_plan) {
         let kinds: BTreeSet<&str> = plan.steps.iter().map(|step| step.action.kind()).collect();
         let loses = ["wipe", "lose", "tombstone-store"].iter().any(|kind| kinds.contains(kind));
         if !loses || kinds.contains("unsafe-recover") {
@@ -125,30 +125,6 @@ fn no_membership_changes_if_stores_are_lost_without_recovery() {
         }
     }
     assert!(lossy > 20, "{lossy}");
-}
-
-#[test]
-fn no_replica_is_removed_from_remaining_stores_during_a_recovery() {
-    let mut removed = 0;
-    for plan in (0..1_000).map(generate) {
-        let given_up = |action: &Action| match action {
-            Action::UnsafeRecover { stores, .. } => stores.0.clone(),
-            _ => Vec::new(),
-        };
-        let given_up: Vec<_> = plan.steps.iter().flat_map(|step| given_up(&step.action)).collect();
-        if given_up.is_empty() {
-            continue;
-        }
-        let diverges = |theme: &Theme| theme.changes().contains(&topology::TopologyChange::RecoverDiverged);
-        let removes_first = Theme::of(plan.seed).is_some_and(diverges);
-        for step in plan.steps.iter().skip_while(|step| removes_first && step.action.kind() != "lose") {
-            if let Action::RemovePeer { store, .. } = &step.action {
-                assert!(given_up.contains(store), "seed {}: {store:?}", plan.seed);
-                removed += 1;
-            }
-        }
-    }
-    assert!(removed > 3, "{removed}");
 }
 
 #[test]
@@ -169,36 +145,9 @@ fn exclusions_name_existing_things() {
 }
 
 #[test]
-fn releases_fit_all_earlier_ones_if_a_store_becomes_a_tombstone() {
-    let row = |name: &str| node::release::Release::parse(name).expect("plans contain only releases of the table");
-    let mut upgrades = 0;
-    for plan in (0..1_000).map(generate) {
-        let leaves = |action: &Action| matches!(action, Action::RemoveStore { .. } | Action::TombstoneStore { .. });
-        if !plan.steps.iter().any(|step| leaves(&step.action)) {
-            continue;
-        }
-        let mut earlier = vec![row(plan.setup.cluster.release.as_str())];
-        for step in &plan.steps {
-            let release = match &step.action {
-                Action::Upgrade { release, .. } | Action::Restart { release: Some(release), .. } => release,
-                _ => continue,
-            };
-            let to = row(release.as_str());
-            for from in &earlier {
-                let fits = to.change_from(from).is_ok() && !from.exports_raft_log_to(to);
-                assert!(fits, "seed {}: {from} to {to}", plan.seed);
-            }
-            earlier.push(to);
-            upgrades += 1;
-        }
-    }
-    assert!(upgrades > 20, "{upgrades}");
-}
-
-#[test]
 fn another_group_moves_only_groups_that_collide_with_it() {
     let seed = Seed::new(3).split("a test");
-    let schedule = Schedule::draw(&PlanBuilder::new(generate(3), seed), &[], None).always_colliding();
+    let schedule = Schedule::draw(&PlanBuilder::new(long_plan(3), seed), &[], None).always_colliding();
     let times = |names: &[&'static str]| -> Vec<u64> {
         let group = |(number, name): (u64, &&'static str)| ScheduledGroup {
             name: (name, 1),

@@ -13,7 +13,7 @@ use crate::{
         builder::{one_of, restart},
     },
     situations::{
-        commands, divergence, facts, faults,
+        commands, divergence, effects, faults,
         focus::Focus,
         recovery::{self, lose_and_recover},
         releases,
@@ -172,7 +172,7 @@ pub(super) fn groups(
             }
             Table => (between(stream, 50, 1_500), stores::table(plan, has_tombstone, stream)),
             Upgrade if schedule.is_undisturbed => (between(stream, 200, 500), releases::release_tour(plan, stream)),
-            Upgrade => (between(stream, 200, 2_000), releases::upgrade(plan, has_tombstone, stream)),
+            Upgrade => (between(stream, 200, 2_000), releases::upgrade(plan, stream)),
             Drain => (schedule.draw_change(stream), stores::drain(plan, stream)),
             Tombstone => (schedule.draw_change(stream), stores::tombstone(plan, stream)),
             Wipe => (schedule.draw_start(stream), one(Action::Wipe { node: any_store(plan, stream) })),
@@ -298,9 +298,9 @@ fn among_other_faults(focus: &Focus<'_>, mut steps: Steps, stream: &mut Stream) 
         return steps.into();
     }
     let mut first = others(stream);
-    if stream.ratio(1, 2) {
-        let changes = ["conf-", "split-", "merge-", "snapshot-", "elected", "peer-created"];
-        let on = facts::fact_of(None, &changes, Nanos::secs(8), stream);
+    let caused: Vec<&str> = first.iter().flat_map(|(_, action)| effects::of(action)).copied().collect();
+    if let Some(fact) = stream.pick(&caused).filter(|_| stream.ratio(1, 2)) {
+        let on = On::new(fact, Nanos::secs(8));
         let then = delayed(short_pause(stream), steps);
         return StepGroup { steps: first, then: vec![(on, then)] };
     }
