@@ -31,6 +31,9 @@ pub const NEW_PEER: &[&str] = &[
 pub const CATCH_UP: &[&str] =
     &["snapshot-receiving", "snapshot-received", "region-state-written", "snapshot-apply-started", "snapshot-applied"];
 
+/// The stages of a snapshot, on both stores.
+pub const SNAPSHOT: &[&str] = NEW_PEER.split_at(2).1;
+
 /// A flush, a compaction, and the collection of snapshots.
 pub const MAINTENANCE: &[&str] =
     &["engine-flushed", "manifest-edit-written", "engine-version-installed", "snapshots-collected"];

@@ -56,13 +56,20 @@ enum Change {
     Releases,
     /// A majority is lost in the last round.
     Recovery,
+    /// A store gets an empty disk in the last round, so no command changes the members of a region.
+    Wipe,
 }
+
+const CHANGES: [Change; 11] = {
+    use Change::*;
+    [Spare, Spare, Spare, Spare, Releases, Releases, Recovery, Recovery, Recovery, Recovery, Wipe]
+};
 
 /// Returns plan `number` of a shape.
 pub(super) fn generate(seed: u64, shape: fn(&Vocabulary, u64) -> Round, number: u64) -> Plan {
     let root = Seed::new(seed).split("short");
     let stream = &mut root.split("change").stream();
-    let change = one_of(stream, &[Change::Spare, Change::Spare, Change::Releases, Change::Recovery, Change::Recovery]);
+    let change = one_of(stream, &CHANGES);
     let mut builder = PlanBuilder::new(draw_setup(seed, change, root), root);
     draw_knobs(&mut builder, change);
 
@@ -83,6 +90,9 @@ pub(super) fn generate(seed: u64, shape: fn(&Vocabulary, u64) -> Round, number: 
     for index in 0..ROUNDS {
         plan.add_round(shape(&vocabulary, number.wrapping_mul(ROUNDS).wrapping_add(index)), index + 1 == ROUNDS);
     }
+    if change == Change::Releases {
+        [Move::ChangeRelease, Move::WriteFew].into_iter().for_each(|next| plan.add(next));
+    }
     plan.builder.plan
 }
 
@@ -92,7 +102,8 @@ fn draw_setup(seed: u64, change: Change, root: Seed) -> Plan {
     (workload.clients, workload.rate) = (stream.range(1..=3), stream.range(5..=30));
     (workload.keys, workload.lasting) = (16, Nanos::millis(100));
     let stores = if change != Change::Spare && stream.ratio(1, 6) { 5 } else { 3 };
-    let any = one_of(stream, &RELEASES.iter().collect::<Vec<_>>());
+    let is_rollback_target = |release: &&ReleaseRow| RELEASES.iter().any(|later| later.may_roll_back_to(release));
+    let any = one_of(stream, &RELEASES.iter().chain(RELEASES.iter().filter(is_rollback_target)).collect::<Vec<_>>());
     let release = if change == Change::Releases { Release::new(any.name) } else { cluster.release };
     let spare = u64::from(change == Change::Spare || (change == Change::Recovery && stream.ratio(1, 2)));
     let cluster = Cluster { stores, tiflash: 0, spare, release, regions: stream.range(2..=3) };
@@ -162,6 +173,7 @@ impl ShortPlan {
         let to = stores[usize::from(laggard == Laggard::Follower)].clone();
         self.then(Action::TransferLeader { key: self.regions.key(), to });
 
+        let is_lag = round.moves.iter().any(|next| matches!(next, Move::Lag(_)));
         let mut operations = 0;
         for next in round.moves {
             // Few commands work without the placement driver, and each that fails takes seconds.
@@ -172,6 +184,16 @@ impl ShortPlan {
             }
             if matches!(next, Move::Return | Move::ReturnInSilence) && is_last && self.change == Change::Recovery {
                 return self.return_into_recovery();
+            }
+            if matches!(next, Move::Return | Move::ReturnInSilence) && is_last && self.change == Change::Wipe {
+                let node = if laggard == Laggard::Pd { self.other_store() } else { self.chain.laggard.clone() };
+                self.end_lag();
+                self.then(Action::Wipe { node });
+                return self.add(Move::WriteFew);
+            }
+            if next == Move::Return && is_lag && laggard != Laggard::Pd && self.stream.ratio(2, 3) {
+                self.return_through_a_snapshot();
+                continue;
             }
             self.add(next);
         }
@@ -297,7 +319,12 @@ impl ShortPlan {
         let fits = |to: &&ReleaseRow| {
             to.name != here.name && to.change_from(here).is_ok() && self.releases.iter().all(|it| to.reads_blobs_of(it))
         };
-        let possible: Vec<&'static ReleaseRow> = RELEASES.iter().filter(fits).collect();
+        let mut possible: Vec<&'static ReleaseRow> = RELEASES.iter().filter(fits).collect();
+        // Few changes can be undone, so a uniform choice would rarely test a rollback.
+        let is_reversible = |to: &&ReleaseRow| to.may_roll_back_to(here) || here.may_roll_back_to(to);
+        if possible.iter().any(is_reversible) && self.stream.ratio(2, 3) {
+            possible.retain(is_reversible);
+        }
         let Some(&next) = self.stream.pick(&possible).filter(|_| !self.chain.has_missed_release) else {
             return Vec::new();
         };

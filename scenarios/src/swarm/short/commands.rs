@@ -27,10 +27,14 @@ pub(super) struct Command {
 
 const OF_REGIONS: Command = Command { draw: split, events: &[], tasks: &[], is_for_each_store: false, suits: |_| true };
 
-const SNAPSHOT_TASKS: &[Task] = &[Task::RegionWorker, Task::BuildSnapshot, Task::SendSnapshot, Task::ApplySnapshot];
+pub(super) const SNAPSHOT_TASKS: &[Task] =
+    &[Task::RegionWorker, Task::BuildSnapshot, Task::SendSnapshot, Task::ApplySnapshot];
 
-const SPLIT: Command =
-    Command { events: effects::SPLIT, tasks: &[Task::ReportSplit, Task::RegionHeartbeat], ..OF_REGIONS };
+const SPLIT: Command = Command {
+    events: effects::SPLIT,
+    tasks: &[Task::AskSplit, Task::ReportSplit, Task::RegionHeartbeat],
+    ..OF_REGIONS
+};
 
 pub(super) const COMMANDS: &[Command] = &[
     SPLIT,
@@ -63,6 +67,7 @@ pub(super) const COMMANDS: &[Command] = &[
         },
         events: effects::REMOVAL,
         tasks: SNAPSHOT_TASKS,
+        suits: |change| change != Change::Wipe,
         ..OF_REGIONS
     },
     Command {
@@ -79,6 +84,18 @@ pub(super) const COMMANDS: &[Command] = &[
         draw: |plan, from| {
             let key = plan.regions.key();
             vec![Action::ReplacePeer { from: from.clone(), to: role("outsider", &key), key }]
+        },
+        events: effects::NEW_PEER,
+        tasks: SNAPSHOT_TASKS,
+        suits: |change| change == Change::Spare,
+        ..OF_REGIONS
+    },
+    // The placement driver begins to drain a store, and takes it back.
+    Command {
+        draw: |plan, node| {
+            let drain = Action::RemoveStore { node: node.clone(), destroyed: false };
+            let write = Action::Write { key: plan.regions.key(), node: None, deadline: None };
+            vec![drain, write, Action::UpStore { node: node.clone() }]
         },
         events: effects::NEW_PEER,
         tasks: SNAPSHOT_TASKS,

@@ -1,19 +1,26 @@
 //! The ways in which a process lags, a command stays open, and a fault disrupts it.
 
-use harness::shapes::Operation;
+use harness::shapes::{Move, Operation, Recipient};
 
-use super::{EVENT_WITHIN, REPORTER, ShortPlan};
+use super::{EVENT_WITHIN, REPORTER, ShortPlan, commands::SNAPSHOT_TASKS};
 use crate::{
     plan::{
         Action, Cluster, Endpoint, FilterAction, MessageKind, Nanos, Node, Release, Sides, Task,
         builder::{one_of, restart},
     },
-    situations::step_group::{keep, short_pause},
+    situations::{
+        commands::role,
+        effects,
+        step_group::{keep, short_pause},
+    },
 };
 
 /// The numbers of ways in [`ShortPlan::begin_lag`] and [`ShortPlan::hold`].
 pub(super) const LAGS: usize = 11;
 pub(super) const HOLDS: usize = 7;
+
+/// How long a store that returns may need until its snapshot begins. A later fault would hit the next round.
+const SNAPSHOT_WITHIN: Nanos = Nanos::millis(800);
 
 impl ShortPlan {
     pub(super) fn begin_lag(&mut self, way: usize) {
@@ -59,6 +66,13 @@ impl ShortPlan {
             5 => self.filter(FilterAction::Hold, MessageKind::Any, None, Some(node)),
             _ => self.filter(FilterAction::Hold, MessageKind::Any, Some(node), None),
         };
+        // A replica that misses the operation sees another order of events than the others.
+        if way < 3 && self.chain.laggard.as_str() != Cluster::PD && self.stream.ratio(1, 2) {
+            let behind = Some(role("follower", &self.regions.key()));
+            let filter = self.filter(FilterAction::Drop, MessageKind::Append, None, behind);
+            let (now, wait) = (self.fork(), Nanos::millis(one_of(&mut self.stream, &[0, 0, 10, 25])));
+            self.builder.after(now, wait, filter);
+        }
         let pause = Nanos(short_pause(&mut self.stream).0 + Nanos::millis(30).0);
         if is_aimed {
             // A later hold would outlast the round.
@@ -69,6 +83,22 @@ impl ShortPlan {
         self.chain.is_lagging = true;
         self.start(operation);
         self.wait(pause);
+    }
+
+    /// Ends a lag after a compaction. The snapshot that follows is an open operation, so it may be held or disrupted.
+    pub(super) fn return_through_a_snapshot(&mut self) {
+        let key = self.regions.key();
+        self.then(Action::CompactLog { node: role("leader", &key), key: Some(key) });
+        let (task, time) = (one_of(&mut self.stream, SNAPSHOT_TASKS), Nanos::millis(self.stream.range(100..=1_500)));
+        let hold = Action::HoldTask { node: Node::new(REPORTER), task, lasting: Some(time) };
+        let fault = if self.stream.ratio(1, 2) { hold } else { self.brief_fault() };
+        self.on_event(effects::SNAPSHOT, SNAPSHOT_WITHIN, fault);
+        self.end_lag();
+        for _ in 0..self.stream.range(0..=3) {
+            self.wait(Nanos(time.0 / 3));
+            let kind = self.stream.below(self.commands.len() as u64) as usize;
+            self.add(Move::Run(Operation { kind, on: Recipient::Leader }));
+        }
     }
 
     pub(super) fn end_lag(&mut self) {
@@ -96,9 +126,11 @@ impl ShortPlan {
     /// Returns a fault of the store that reports an event.
     pub(super) fn brief_fault(&mut self) -> Action {
         let (node, time) = (Node::new(REPORTER), Nanos::millis(one_of(&mut self.stream, &[10, 200, 1_500])));
-        match self.stream.below(4) {
+        match self.stream.below(5) {
             0 => Action::Pause { node, lasting: Some(time) },
             1 => Action::Isolate { node, lasting: Some(time) },
+            2 if self.stream.ratio(1, 3) => Action::ForgetConnections { node, with: None },
+            2 => Action::ResetConnections { node, with: None },
             _ => Action::Bounce { node, keep: keep(&mut self.stream), down: time },
         }
     }
