@@ -21,6 +21,7 @@ use node::{
 use parking_lot::Mutex;
 use sorted_vector_map::SortedVectorMap;
 
+pub(crate) use options::operator_waits;
 pub use options::{
     client_options, disk_config, link, log_cut_threshold, operator_options, safe_point_distance, scan_limit,
 };

@@ -20,9 +20,9 @@ pub(crate) use roles::ROLES;
 
 use crate::{
     Store,
-    cluster::Cluster,
+    cluster::{Cluster, operator_waits},
     event::NodeId,
-    plan::{Action, knobs},
+    plan::Action,
     run::phases,
     sim_env::{
         ActiveFault, Actor, ProcessId, Rule, Runner, Steps,
@@ -118,7 +118,7 @@ impl Hooks<Store> for StoreHooks {
                 self.cluster.start_as(node.as_str(), release.as_ref().map(|release| release.as_str()), *prepared);
             }
             Action::Write { .. } | Action::Read { .. } | Action::ExpectLeader { .. } => self.request(action, steps),
-            _ if self.cluster.plan().knobs.get(knobs::OPERATOR_WAITS) => {
+            _ if operator_waits(&self.cluster.plan().knobs) => {
                 let (admin, command) = (self.admin.clone(), AdminCommand::Step(action.clone()));
                 let recorder = self.cluster.recorder().clone();
                 steps.spawn_before_followers(async move {

@@ -178,6 +178,11 @@ pub fn operator_options(knobs: &Knobs) -> client::Options {
     }
 }
 
+/// Whether the steps that follow an operator's step wait until its command has finished.
+pub(crate) fn operator_waits(knobs: &Knobs) -> bool {
+    knobs.get(knobs::OPERATOR_WAITS)
+}
+
 #[cfg(test)]
 mod tests {
     use harness::plan::Vocabulary;
@@ -199,7 +204,8 @@ mod tests {
         let machines = (disk_config(&plan.knobs), link(&plan.knobs));
         let processes =
             (store(&plan, "store-1", 0, "8.1.0"), placement(&plan, PD_ADDRESS), client_options(&plan.knobs));
-        format!("{machines:?} {processes:?} {:?} {}", queues(&plan.knobs), scan_limit(&plan.knobs))
+        let others = (queues(&plan.knobs), scan_limit(&plan.knobs), operator_waits(&plan.knobs));
+        format!("{machines:?} {processes:?} {others:?}")
     }
 
     #[test]
