@@ -445,6 +445,7 @@ fn a_rejected_snapshot_still_removes_a_node_of_zookeeper() {
 fn a_script_tells_a_bug_from_a_sound_server_and_from_a_missing_command() {
     for (name, status) in [
         ("etcd-applies-refused-put", 1),
+        ("etcd-forced-recovery-diverges", 1),
         ("etcd-transaction-panics", 1),
         ("commands/bitfield-grows-alone", 1),
         ("commands/consumer-not-replicated", 0),
