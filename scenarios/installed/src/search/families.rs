@@ -213,7 +213,9 @@ pub const FAMILIES: [FamilyDefinition; 10] = [
     FamilyDefinition {
         family: Family::Lag,
         slots: NO_SLOTS,
-        is_available: has_shapes,
+        is_available: |builder, subject| {
+            has_shapes(builder, subject) && is_enabled(builder, SearchPart::LagsAndOverlaps)
+        },
         choices: |_| ChoicePolicy::MostMachines,
         add_steps: |builder, plan, turn| builder.add_shape_steps(plan, harness::shapes::lag, turn),
     },

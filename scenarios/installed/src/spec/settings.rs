@@ -31,7 +31,7 @@ harness::closed_list! {
         Always = "always",
     }
     /// A feature of the search (the generator of random plans) that the `without` key in `[run]` can turn off.
-    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds|split-writes|duplicates|rounds|sweeps|delays|failed-calls|long-holds" {
+    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds|split-writes|duplicates|rounds|sweeps|delays|failed-calls|long-holds|lags-and-overlaps" {
         /// Syncs take simulated time, instead of being instant.
         SlowSyncs = "slow-syncs",
         /// Faults are combined: one is injected while another is still active, or right after it.
@@ -76,6 +76,8 @@ harness::closed_list! {
         FailedCalls = "failed-calls",
         /// A thread may be suspended for more than 250 ms, and further steps may run in the meantime.
         LongHolds = "long-holds",
+        /// A third of a cluster's plans let a machine lag, or let operations overlap.
+        LagsAndOverlaps = "lags-and-overlaps",
     }
 }
 
