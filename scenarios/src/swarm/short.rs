@@ -1,7 +1,8 @@
 //! Short plans in the [shapes](harness::shapes) that all systems share: lags and overlaps.
 //!
 //! They have a small cluster, little load and no unrelated fault, and all their commands concern neighbouring regions.
-//! Every store has a replica of every region, so a plan knows where the replicas are. A spare store may take some.
+//! Every store has a replica of every region, so a plan knows where the replicas are. A spare store may take some,
+//! and TiFlash stores may hold learners.
 
 mod commands;
 mod lags;
@@ -106,7 +107,14 @@ fn draw_setup(seed: u64, change: Change, root: Seed) -> Plan {
     let any = one_of(stream, &RELEASES.iter().chain(RELEASES.iter().filter(is_rollback_target)).collect::<Vec<_>>());
     let release = if change == Change::Releases { Release::new(any.name) } else { cluster.release };
     let spare = u64::from(change == Change::Spare || (change == Change::Recovery && stream.ratio(1, 2)));
-    let cluster = Cluster { stores, tiflash: 0, spare, release, regions: stream.range(2..=3) };
+    let regions = stream.range(2..=3);
+    // A recovery may lose one TiFlash store, and the other one then takes its replicas.
+    let tiflash = match change {
+        Change::Recovery if stream.ratio(1, 2) => 2,
+        Change::Spare if stream.ratio(1, 4) => 1,
+        _ => 0,
+    };
+    let cluster = Cluster { stores, tiflash, spare, release, regions };
     Plan::new(NAME, seed, Setup { cluster, workload, converge_within })
 }
 
@@ -157,9 +165,15 @@ struct Chain {
 impl ShortPlan {
     fn begin(&mut self) {
         self.chain.last = self.builder.at(Nanos::ZERO, Action::Note {});
+        let has_table = self.builder.plan.setup.cluster.tiflash > 0;
+        if has_table {
+            self.then(Action::SetTiflashReplica { table: 1, start: None, end: None, count: 1 });
+        }
         if let Some(spare) = self.spare() {
             self.then(restart(&spare, None));
-            // The store needs almost a second to join.
+        }
+        // A store needs almost a second to join, and a TiFlash store to get its replicas.
+        if has_table || self.spare().is_some() {
             self.wait(Nanos::secs(1));
         }
     }
@@ -341,6 +355,9 @@ impl ShortPlan {
         let mut lost = self.other_stores();
         self.stream.shuffle(&mut lost);
         lost.truncate(self.stores().len() / 2 + 1);
+        if self.builder.plan.setup.cluster.tiflash > 1 && self.stream.ratio(1, 2) {
+            lost.push(Cluster::tiflash(self.stream.range(1..=2)));
+        }
         lost.sort();
         lost.iter().for_each(|node| self.then(Action::Lose { node: node.clone() }));
         self.end_lag();
