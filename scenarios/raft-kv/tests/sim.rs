@@ -37,7 +37,7 @@ fn cluster() -> Cluster<Fact> {
         .defects(raft_kv::defect::TABLE)
         .messages(raft_kv::MESSAGE_KINDS, raft_kv::message_kind)
         .role("leader", "elected")
-        .tolerates([Tolerate::DiskErrors, Tolerate::LostMinority])
+        .tolerates([Tolerate::DiskErrors, Tolerate::LostMinority, Tolerate::LostMajority("recover")])
         // A random plan could roll back after `finalize`, which the store does not support.
         .without(["rollback"])
         .operation("split", |env, call| async move { Client::new(env, call.nodes).split(call.argument % KEYS).await })

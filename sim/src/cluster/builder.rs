@@ -119,6 +119,9 @@ pub enum Tolerate {
     DiskErrors,
     /// Fewer than half of the nodes in a group are lost for good.
     LostMinority,
+    /// At least half of the nodes in a group are lost for good, and the operation with this name recovers the rest.
+    /// Clients pause for five seconds before the loss, so that the survivors have all writes.
+    LostMajority(&'static str),
 }
 
 impl<F: Facts> Default for Cluster<F> {
@@ -291,6 +294,14 @@ impl<F: Facts> Cluster<F> {
     pub fn tolerates(mut self, faults: impl IntoIterator<Item = Tolerate>) -> Self {
         self.tolerated.extend(faults);
         self
+    }
+
+    /// Returns the operation that recovers from a lost majority.
+    pub(super) fn recovery(&self) -> Option<&'static str> {
+        self.tolerated.iter().find_map(|fault| match fault {
+            Tolerate::LostMajority(operation) => Some(*operation),
+            _ => None,
+        })
     }
 
     /// Keeps random plans from using these kinds of steps, such as `clock`, or from rolling back (`rollback`).

@@ -31,6 +31,9 @@ pub(super) fn check<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
     if let Some((role, fact)) = cluster.roles.iter().find(|(_, fact)| !facts.contains(fact)) {
         return Err(format!("the role `{role}` names the unknown fact `{fact}`; use one of: {}", facts.join(", ")));
     }
+    if let Some(name) = cluster.recovery().filter(|name| cluster.operations.iter().all(|(it, _)| it != name)) {
+        return Err(format!("`Tolerate::LostMajority` names the unknown operation `{name}`; add it with `operation`"));
+    }
     let kinds: Vec<&str> = Action::KINDS.iter().map(|kind| kind.name).filter(|kind| *kind != "note").collect();
     if let Some(kind) = cluster.without.iter().find(|kind| **kind != ROLLBACK && !kinds.contains(kind)) {
         return Err(format!("`without` cannot leave out `{kind}`; use one of: {ROLLBACK}, {}", kinds.join(", ")));
@@ -64,6 +67,10 @@ fn check_sizes<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
         (
             cluster.tolerated.contains(&Tolerate::LostMinority) && !has_minority,
             "no group has a minority to lose; use at least three nodes, or remove `Tolerate::LostMinority`",
+        ),
+        (
+            cluster.recovery().is_some() && cluster.groups.iter().all(|group| *group.range().end() < 2),
+            "no node could survive a lost majority; use at least two nodes, or remove `Tolerate::LostMajority`",
         ),
         (
             cluster.recovers_within.is_some_and(|it| it.is_zero() || it.as_secs_f64() > RECOVERY_SECONDS_MAX as f64),

@@ -50,7 +50,7 @@ pub(super) fn random<F: Facts>(
     menu.active_for.take_if(|_| cluster.registers.is_some());
     let mut plan = Plan::new(random::SCENARIO, seed, shape);
     plan.defects.clone_from(&options.defects);
-    let horizon = random::add_faults(&mut plan, &menu);
+    let horizon = random::add_faults(&mut plan, menu);
     if cluster.registers.is_some() {
         // The number of operations determines the cost of a run, so it does not grow with the run's length.
         let pause = random::time(stream, Nanos(horizon.0 / 800), Nanos(horizon.0 / 40));
@@ -113,5 +113,7 @@ fn menu<F: Facts>(shape: &Shape<F>, upgrade: Option<(&'static str, &'static str)
     if cluster.tolerated.contains(&Tolerate::LostMinority) {
         menu.losing_groups = shape.groups();
     }
+    let groups: Vec<_> = shape.groups().into_iter().filter(|group| group.len() > 1).collect();
+    menu.recovery = cluster.recovery().filter(|_| !groups.is_empty()).map(|operation| (operation, groups));
     menu
 }

@@ -122,7 +122,7 @@ pub(crate) fn aiming<S: System<Action: GeneralSteps, Setup = Named<S>>>() -> Aim
             plan.defects.clone_from(&options.defects);
             let mut menu = Menu::new::<S>(&plan.setup);
             recording.inspect(|recording| menu.add_recording::<S>(recording, &plan.setup));
-            random::add_faults(&mut plan, &menu);
+            random::add_faults(&mut plan, menu);
             plan
         },
         left_out: || Menu::new::<S>(&Named::default()).left_out(),

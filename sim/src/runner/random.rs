@@ -10,6 +10,7 @@ mod episodes;
 mod failpoints;
 mod faults;
 mod menu;
+mod recovery;
 mod short;
 mod targets;
 
@@ -20,6 +21,7 @@ use harness::{
 };
 
 pub(crate) use self::menu::Menu;
+use self::recovery::Opening;
 pub use self::{
     failpoints::Failpoints,
     targets::{Target, declared_targets},
@@ -49,32 +51,36 @@ pub(crate) fn recording_plan<S: System>(setup: S::Setup) -> Plan<S> {
 }
 
 /// Adds knobs and steps to an empty plan. Returns the time within which its episodes begin.
-pub(crate) fn add_faults<S: System<Action: GeneralSteps>>(plan: &mut Plan<S>, menu: &Menu) -> Nanos {
+pub(crate) fn add_faults<S: System<Action: GeneralSteps>>(plan: &mut Plan<S>, mut menu: Menu) -> Nanos {
     let root = Seed::new(plan.seed).split(SCENARIO);
+    let opening = Opening::draw(&mut menu, &mut root.split("recovery").stream());
+    let (menu, opening_lasts) = (&menu, opening.lasting.0);
     let into_own = |step: Step<super::Action>| Step { when: step.when, action: S::Action::from_general(step.action) };
     if let Some(limit) = menu.recovers_within {
         knobs::set(plan, knobs::RECOVERS_WITHIN, limit);
     }
     if let Some((steps, lasting)) = short::draw(menu, Turn::of(plan.seed), root.split("short").stream()) {
         add_latencies(plan, &mut root.split("knobs").stream(), Nanos::millis(5));
-        plan.steps = steps.into_iter().map(into_own).collect();
-        return lasting;
+        plan.steps = opening.followed_by(steps).into_iter().map(into_own).collect();
+        return Nanos(opening_lasts + lasting.0);
     }
 
     let horizon = draw_horizon(&mut root.split("horizon").stream(), menu.active_for);
     let stream = &mut root.split("knobs").stream();
     let is_slow = stream.ratio(1, 8);
     add_latencies(plan, stream, if is_slow { Nanos::millis(50) } else { Nanos::millis(5) });
-    if stream.ratio(1, 2) {
+    // A recovery runs only once, so it must not lose its messages.
+    if stream.ratio(1, 2) && opening.is_empty() {
         for knob in [knobs::NET_LOSS, knobs::NET_DUPLICATE, knobs::NET_REORDER] {
             if stream.ratio(2, 3) {
                 knobs::set(plan, knob, Ratio::ppm(log_uniform(stream, 2_000, 200_000) as u32));
             }
         }
     }
-    knobs::set(plan, knobs::RUN_FOR, horizon);
-    plan.steps = episodes::draw(menu, horizon, root).into_iter().map(into_own).collect();
-    horizon
+    let lasting = Nanos(opening_lasts + horizon.0);
+    knobs::set(plan, knobs::RUN_FOR, lasting);
+    plan.steps = opening.followed_by(episodes::draw(menu, horizon, root)).into_iter().map(into_own).collect();
+    lasting
 }
 
 /// Draws the speed of links and disks. A frame takes at most `slowest`, and a sync twice as long.

@@ -76,6 +76,11 @@ impl Failpoints {
         some.into_iter().map(|site| (*site, if site.waits() { delay } else { "return" }.to_owned())).collect()
     }
 
+    /// Draws a site that can delay its task.
+    pub(super) fn waiting(&self, stream: &mut Stream) -> Option<&'static Site> {
+        stream.pick(&self.sites.iter().copied().filter(|site| site.waits()).collect::<Vec<_>>()).copied()
+    }
+
     fn may_return(&self, site: &Site) -> bool {
         !self.only_waiting.contains(&site.name())
     }

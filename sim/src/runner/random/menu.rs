@@ -33,6 +33,8 @@ pub(crate) struct Menu {
     pub(crate) has_disk_errors: bool,
     /// The groups of nodes that may each lose a minority.
     pub(crate) losing_groups: Vec<Vec<String>>,
+    /// The operation that recovers from a lost majority, and the groups that can lose theirs.
+    pub(crate) recovery: Option<(&'static str, Vec<Vec<String>>)>,
 }
 
 impl Menu {
@@ -57,6 +59,7 @@ impl Menu {
             has_rollbacks: false,
             has_disk_errors: false,
             losing_groups: Vec::new(),
+            recovery: None,
         }
     }
 
@@ -81,7 +84,7 @@ impl Menu {
             _ if !self.has(name) => false,
             "admin" => !self.operations.is_empty(),
             "upgrade" => self.upgrade.is_some(),
-            "lose" => self.losing_groups.iter().any(|group| group.len() > 2),
+            "lose" => self.recovery.is_some() || self.losing_groups.iter().any(|group| group.len() > 2),
             _ => faults::available(self).any(|fault| fault.kind == name),
         };
         let names = crate::runner::Action::KINDS.iter().map(|kind| kind.name).filter(|name| !is_drawn(name));

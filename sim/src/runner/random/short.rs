@@ -4,11 +4,11 @@
 
 use harness::{
     Stream,
-    plan::{Endpoint, Nanos, Node, On, Sides, Step, When},
+    plan::{Endpoint, Nanos, Node, On, PointAction, Sides, Site, Step, When},
     shapes::{self, Move, Recipient, Round, Vocabulary},
 };
 
-use super::{Menu, one_of, time};
+use super::{Menu, Target, one_of, rounded, time};
 use crate::{
     disk::CrashKeep,
     runner::{Action, FilterAction, MessageKind, Operation, Release},
@@ -16,6 +16,9 @@ use crate::{
 
 /// Starting and checking the system cost as much as a round, so a plan has several.
 const ROUNDS: u64 = 2;
+
+/// An event that first occurs later than this does not belong to the start of the system.
+const START_UP_MAX: Nanos = Nanos::secs(3);
 
 /// The `argument` of an admin operation is below this.
 pub(super) const ARGUMENTS: u64 = 100;
@@ -79,7 +82,8 @@ pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Optio
     };
 
     let pace = time(&mut stream, Nanos::millis(200), Nanos::secs(3));
-    let steps = vec![Step { when: When::At(pace), action: Action::Note {} }];
+    let start = pace.max(start_up_time(menu));
+    let steps = vec![Step { when: When::At(start), action: Action::Note {} }];
     let (laggard, upgraded) = (String::new(), Vec::new());
     let mut chain = Chain {
         menu,
@@ -88,7 +92,7 @@ pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Optio
         steps,
         last: 1,
         wait: Nanos::ZERO,
-        total: pace,
+        total: start,
         laggard,
         needs_election: false,
         upgraded,
@@ -96,7 +100,7 @@ pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Optio
     for index in 0..ROUNDS {
         let round = shape(&vocabulary, number.wrapping_mul(ROUNDS).wrapping_add(index));
         chain.laggard.clone_from(&menu.nodes[round.laggard]);
-        let mut is_down = false;
+        let (mut is_down, is_lag) = (false, round.moves.iter().any(|next| matches!(next, Move::Lag(_))));
         for next in round.moves {
             match next {
                 Move::Lag(way) => {
@@ -104,6 +108,7 @@ pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Optio
                     chain.begin_lag(ways[way]);
                 }
                 Move::Hold(way, operation) => chain.hold(holds[way], operation),
+                Move::Return if is_lag && operations > 0 && chain.stream.ratio(2, 3) => chain.return_slowly(is_down),
                 Move::Return | Move::ReturnInSilence => chain.end_lag(is_down, next == Move::ReturnInSilence),
                 _ => chain.add(next),
             }
@@ -111,6 +116,13 @@ pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Optio
     }
     chain.then(Action::Note {});
     Some((chain.steps, chain.total))
+}
+
+/// Returns the time after which the system is probably ready, because it has reported each of its early facts.
+fn start_up_time(menu: &Menu) -> Nanos {
+    let first_ns = |target: &Target| target.sightings.iter().map(|seen| seen.times_ns[0]).min();
+    let early = menu.targets.iter().filter_map(first_ns).filter(|ns| *ns <= START_UP_MAX.0);
+    Nanos(rounded(early.max().unwrap_or(0) * 3 / 2))
 }
 
 /// Steps that each follow the one before. Those that wait for a fact branch off, because the fact may not come.
@@ -256,7 +268,11 @@ impl Chain<'_> {
     }
 
     fn hold(&mut self, way: Way, operation: shapes::Operation) {
-        match self.next_fact(Nanos(self.pace.0 / 4)).filter(|_| self.stream.ratio(1, 2)) {
+        let is_delayed = self.stream.ratio(1, 3) && self.delay_a_failpoint(Nanos(self.pace.0 / 2));
+        let aim = self.next_fact(Nanos(self.pace.0 / 4)).filter(|_| self.stream.ratio(1, 2));
+        let is_certain = !is_delayed && aim.is_none();
+        match aim {
+            _ if is_delayed => {}
             Some(on) => {
                 let fault = self.fault(way, "reporter");
                 self.push(When::On(on), fault);
@@ -268,6 +284,40 @@ impl Chain<'_> {
         }
         self.start(operation);
         self.wait_for(1, 4);
+        // The event may not come, or the failpoint may not be reached. The next operation is then the open one.
+        if !is_certain {
+            let fault = self.fault(way, &self.laggard.clone());
+            self.then(fault);
+        }
+    }
+
+    /// Makes each node sleep once at the same failpoint. Returns whether the system has such a failpoint.
+    fn delay_a_failpoint(&mut self, time: Nanos) -> bool {
+        let site = self.menu.failpoints.waiting(&mut self.stream).filter(|_| self.menu.has("failpoint"));
+        let Some(site) = site else { return false };
+        for node in &self.menu.nodes {
+            let action = PointAction::new(format!("1*sleep({}ms)", time.0 / 1_000_000));
+            self.then(Action::Failpoint { node: Node::new(node), site: Site::new(site.name()), action });
+        }
+        true
+    }
+
+    /// Ends a lag. Catching up is an open operation too, so it is held while other operations run.
+    fn return_slowly(&mut self, is_down: bool) {
+        self.end_lag(is_down, false);
+        let lasting = Nanos(2 * self.pace.0);
+        if !(self.stream.ratio(2, 3) && self.delay_a_failpoint(lasting))
+            && self.menu.has("hold-task")
+            && let Some(task) = self.stream.pick(&self.menu.tasks).cloned()
+            && let Some(on) = self.next_fact(self.pace)
+        {
+            self.push(When::On(on), Action::HoldTask { node: Node::new("reporter"), task, lasting: Some(lasting) });
+        }
+        for _ in 0..self.stream.range(1..=3) {
+            self.wait_for(1, 2);
+            let kind = self.stream.below(self.menu.operations.len() as u64) as usize;
+            self.add(Move::Run(shapes::Operation { kind, on: Recipient::Leader }));
+        }
     }
 
     fn end_lag(&mut self, is_down: bool, is_silent: bool) {

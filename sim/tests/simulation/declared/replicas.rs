@@ -5,7 +5,7 @@ use std::io;
 use env::{Delivery, Env};
 use harness::plan::Action as _;
 use sim::{
-    cluster::{Cluster, Me, Tolerate, check},
+    cluster::{Call, Cluster, Me, Tolerate, check},
     runner::Action,
 };
 
@@ -103,6 +103,32 @@ fn random_plans_lose_only_a_minority_and_only_on_request() {
     needing(3).test_command("run --seeds 1..30", 0, "30 runs");
     needing(2).tolerates([Tolerate::LostMinority]).test_command("run --seeds 1..30", 0, "30 runs");
     needing(3).tolerates([Tolerate::LostMinority]).test_command("run --seeds 1..30", 1, "quorum/never-true");
+}
+
+#[test]
+fn random_plans_lose_a_majority_only_before_its_recovery() {
+    let cluster = |recovers: bool| {
+        let recover = move |env: Env<Fact>, call: Call| async move {
+            if recovers && call.lost.len() == 2 && !call.lost.contains(&call.node) {
+                env.emit(Fact::Committed { prepares: 0, commits: 0 });
+            }
+            io::Result::Ok(())
+        };
+        only(with_any_fact().nodes("node", 3..=3, count_peers), "lose").operation("recover", recover).eventually(
+            "quorum",
+            || false,
+            |is_recovered, event| match *event.fact? {
+                Fact::Committed { .. } => {
+                    *is_recovered = true;
+                    None
+                }
+                Fact::Reached { nodes } => check!(*is_recovered || nodes > 1),
+            },
+        )
+    };
+    cluster(false).test_command("run --seeds 1..30", 0, "30 runs");
+    cluster(true).tolerates([Tolerate::LostMajority("recover")]).test_command("run --seeds 1..30", 0, "30 runs");
+    cluster(false).tolerates([Tolerate::LostMajority("recover")]).test_command("run --seeds 1..30", 1, "never-true");
 }
 
 #[test]
