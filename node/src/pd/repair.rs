@@ -11,6 +11,7 @@ use bytes::Bytes;
 use failpoints::{Points, defect, mark};
 
 use crate::{
+    defects,
     env::Instant,
     region::{Peer, Role, StoreId},
     test_defects,
@@ -188,7 +189,7 @@ impl ClusterView<'_> {
     /// time.
     pub(super) fn is_lost(&self, info: &RegionInfo, peer: &Peer) -> bool {
         let limit = self.options.max_store_down;
-        let Some(entry) = self.stores.entry(peer.store) else { return false };
+        let Some(entry) = self.stores.entry(peer.store) else { return self.is_deleted(peer.store) };
         match entry.state() {
             StoreState::Tombstone => true,
             _ => {
@@ -207,7 +208,16 @@ impl ClusterView<'_> {
     }
 
     pub(super) fn is_tombstone(&self, store: StoreId) -> bool {
-        self.stores.entry(store).is_some_and(|entry| entry.state() == StoreState::Tombstone)
+        self.stores.entry(store).map_or_else(|| self.is_deleted(store), |entry| entry.state() == StoreState::Tombstone)
+    }
+
+    /// Whether PD has deleted the record of a store on which a region has a replica. A change that
+    /// was proposed before the store's removal can still add one.
+    fn is_deleted(&self, store: StoreId) -> bool {
+        let is_deleted = self.stores.was_deleted(store);
+        mark!(self.points, site::REPLICA_ON_A_DELETED_STORE, is_deleted);
+        // With the defect, PD leaves replicas alone if it has no record of their store.
+        is_deleted && !defect!(self.points, defects::PD_3664)
     }
 
     /// Whether PD or the administrator removed the store.
@@ -289,6 +299,10 @@ pub(super) mod tests {
             let has_heartbeats = record.state() != StoreState::Tombstone;
             let heard = if state.contains("down") { Instant(0) } else { NOW };
             stores.restore(record, heard);
+            if state == "deleted" {
+                stores.delete(id);
+                continue;
+            }
             let stats = StoreHeartbeat { store: id, regions: 10 - id, is_busy: state == "busy", ..Default::default() };
             if has_heartbeats {
                 stores.heartbeat(stats, heard).expect("a registered store");
@@ -400,6 +414,8 @@ pub(super) mod tests {
             ("only PD does not hear from the store", "1 2 3:down 4", "1 2 3", 0, "nothing"),
             ("a dead store, and no free one", "1 2 3:down", "1 2 3:down", 0, "nothing"),
             ("a tombstone store, and no free one", "1 2 3:tombstone", "1 2 3:down", 0, "remove 3"),
+            ("a deleted store, and no free one", "1 2 3:deleted", "1 2 3:down", 0, "remove 3"),
+            ("a surplus replica on a deleted store", "1 2 3:deleted 4", "1 2:pending 3 4", 0, "remove 3"),
             ("the dead replica is already replaced", "1 2 3:down 4", "1 2 3:down 4", 0, "remove 3"),
             ("an offline store", "1 2 3:offline 4", "1 2 3", 0, "add 4 for 3"),
             ("an offline store with the leader", "1:offline 2 3 4", "1 2 3", 0, "add 4 for 1"),

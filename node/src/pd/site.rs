@@ -35,6 +35,8 @@ failpoints::sites! {
         REPLICA_IS_ON_ITS_WAY: Mark = "replica-is-on-its-way";
         /// A region has a TiFlash replica on a removed store, and no other store can take it.
         REPLICA_ON_A_REMOVED_STORE: Mark = "replica-on-a-removed-store";
+        /// A region has a replica on a store whose record the driver has deleted.
+        REPLICA_ON_A_DELETED_STORE: Mark = "replica-on-a-deleted-store";
         /// A region kept its majority in an unsafe recovery, and still has a TiFlash replica on a failed store.
         REPLICA_ON_A_FAILED_STORE: Mark = "replica-on-a-failed-store";
         /// In an unsafe recovery, only a TiFlash store has reported a region.

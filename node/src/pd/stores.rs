@@ -201,6 +201,10 @@ impl Stores {
         })
     }
 
+    pub(super) fn was_deleted(&self, id: StoreId) -> bool {
+        self.deleted.contains(&id)
+    }
+
     /// Deletes a record. PD never accepts the id again.
     pub(super) fn delete(&mut self, id: StoreId) {
         self.entries.remove(&id);
