@@ -52,3 +52,25 @@ fn a_campaign_names_the_tables_that_never_finished_while_a_machine_was_away() {
     let printed = folder.run(&["fuzz", "system.toml", "--seeds", "3..3", "-v"]);
     expect(printed, 0, &[Prints("was away: all\n"), Not(&Prints("was away: any"))]);
 }
+
+#[test]
+fn a_spare_machine_that_has_left_again_gets_no_command() {
+    let system = format!(
+        "{MACHINES}[node.new]\nspare = true\ncommand = 'exec /here/keeper serve log'\n\
+         [admin.look]\ncommand = './keeper dump $NODE'\n\
+         [admin.add]\nnode = 'new'\nsteps = [{{ do = 'start' }}]\n\
+         [admin.remove]\nnode = 'new'\nsteps = [{{ do = 'lose' }}]\n"
+    );
+    let replay = |rest: &str| {
+        let first = "{ at = '1s', do = 'admin', name = 'add' }, { after = 1, wait = '1s', do = 'kill', node = 'new', down = '5s' }";
+        Folder::new("").replay(&system, &format!("{first}, {rest}"))
+    };
+    let (look, remove) = ("do = 'admin', name = 'look', node = 'faulted'", "do = 'admin', name = 'remove'");
+    expect(replay(&format!("{{ after = 2, {remove} }}, {{ after = 3, {look} }}")), 0, &[Idle(4)]);
+    // The command fails while the machine is down, and is not retried.
+    expect(
+        replay(&format!("{{ after = 2, {look} }}, {{ after = 3, wait = '1s', {remove} }}")),
+        0,
+        &[Fact("admin-began", 3)],
+    );
+}

@@ -53,6 +53,8 @@ pub struct AdminInvocation {
     /// Whether the plan's step named no node, so that the task's `[admin.NAME]` table chose one, such as the current
     /// leader.
     pub is_node_chosen_by_table: bool,
+    /// Whether the node was a member at the start, as opposed to a spare that has yet to join.
+    pub is_for_member: bool,
 }
 
 /// An admin command that is running in the background.

@@ -130,7 +130,12 @@ fn execute_admin_step(
         world.record_fact(node, Fact::AdminBegan { name: Text::from(table_name) });
         world.note_activity(Activity::Admin(table_index));
 
-        let invocation = AdminInvocation { admin: table_index, node, is_node_chosen_by_table: step_target.is_none() };
+        let invocation = AdminInvocation {
+            admin: table_index,
+            node,
+            is_node_chosen_by_table: step_target.is_none(),
+            is_for_member: !world.machines().is_absent(node),
+        };
         match &table.steps[0].action {
             ProcedureAction::Run(command) if table.is_command => {
                 start_background_command(world, table, command, invocation)?;
@@ -236,7 +241,8 @@ pub fn retry_failed_commands(world: &mut World<'_>, disks: &PreparedDisks) -> Re
     failed.sort_by_key(|invocation| tables[invocation.admin].is_atomic);
     for invocation in failed {
         let table = &tables[invocation.admin];
-        if check_preconditions(world.core(), table, invocation.node).is_ok() {
+        let has_left = invocation.is_for_member && world.machines().is_absent(invocation.node);
+        if !has_left && check_preconditions(world.core(), table, invocation.node).is_ok() {
             if compares {
                 invariants::compare_before_retry(world, table)?;
             }

@@ -55,7 +55,7 @@ pub fn resolve_target(world: &mut World<'_>, position: usize, name: &str) -> Res
         return Ok(earlier_node.ok_or(NoEffect::NoEarlierMachine));
     }
     match name {
-        FAULTED if !is_role => Ok(faulted_node(&world.core, position)),
+        FAULTED if !is_role => Ok(faulted_node(&world.core, position).and_then(|node| member(&world.core, node))),
         OTHERS if !is_role => Ok(peers_of_faulted(&world.core, position).map(|peers| peers[0])),
         _ => Ok(resolve_role(world, name)?.map_err(NoEffect::Role)),
     }
@@ -75,6 +75,15 @@ fn faulted_node(core: &Core<'_>, position: usize) -> Result<usize, NoEffect> {
     let mut earlier = std::iter::successors(core.preceding_step(position), |step| core.preceding_step(*step));
     let node = earlier.find(is_fault).and_then(|fault| core.affected_node(fault));
     node.filter(|node| !core.system.nodes[*node].is_kept_up).ok_or(NoEffect::NoEarlierMachine)
+}
+
+/// A fault may have hit a spare machine that has left again since.
+fn member(core: &Core<'_>, node: usize) -> Result<usize, NoEffect> {
+    if core.machines.is_absent(node) {
+        Err(NoEffect::MachineLost { machine: core.machine_name(node) })
+    } else {
+        Ok(node)
+    }
 }
 
 /// Returns at least one node.
