@@ -1,8 +1,9 @@
 //! The rules for dependencies between crates and between modules.
 //!
 //! `CRATES` says which crates a crate may depend on. `NAME_RULES` forbids names in some files of a crate, although the
-//! crate as a whole may use them. The `installed` module checks the layers within the crate of that name.
+//! crate as a whole may use them. `harness` and `installed` check the layers within the crates of those names.
 
+mod harness;
 mod installed;
 
 use crate::finding::Finding;
@@ -120,7 +121,28 @@ struct NameRule {
     remedy: &'static str,
 }
 
-const NAME_RULES: [NameRule; 7] = [
+const NAME_RULES: [NameRule; 10] = [
+    NameRule {
+        files: &["sim/harness/src/"],
+        except: &["sim/harness/src/cli"],
+        names: &["anstream", "clap", "comfy_table", "indicatif"],
+        anywhere: false,
+        remedy: "move it to `cli`; the code below reports through `notices`",
+    },
+    NameRule {
+        files: &["sim/harness/src/"],
+        except: &["sim/harness/src/cli", "sim/harness/src/pool"],
+        names: &["eprint", "eprintln", "println", "stdout"],
+        anywhere: true,
+        remedy: "return the text, or use `notices`; only `cli` prints",
+    },
+    NameRule {
+        files: &["scenarios/installed/src/"],
+        except: &["scenarios/installed/src/bin", "scenarios/installed/src/commands", "scenarios/installed/src/lib"],
+        names: &["cli"],
+        anywhere: true,
+        remedy: "import it from the module of `harness` that defines it; only commands use the command line",
+    },
     NameRule {
         files: &["node/src/", "node/engine/src/", "node/raftlog/src/"],
         except: &[],
@@ -178,6 +200,7 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
     for file in workspace.rust_files() {
         findings.extend(NAME_RULES.iter().flat_map(|rule| forbidden_names(file, rule)));
     }
+    findings.extend(harness::check(workspace));
     findings.extend(installed::check(workspace));
     findings
 }

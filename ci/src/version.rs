@@ -17,7 +17,7 @@ const FILES: [&str; 6] = [
     "Cargo.toml",
     "ci/interface/src/main.rs",
     "scenarios/reenact/Cargo.toml",
-    "sim/harness/src/cli.rs",
+    "sim/harness/src/version.rs",
     "node/src/main.rs",
 ];
 

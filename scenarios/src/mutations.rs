@@ -10,9 +10,10 @@ use std::{path::Path, process::Stdio};
 use anyhow::Context as _;
 use harness::cli::{
     defects::Mutations,
-    dependent_command, exit, input,
+    exit, input,
     output::{self, progress},
 };
+use harness::pool::worker::dependent_command;
 use serde::{Deserialize, Serialize};
 
 use self::search::{Mutation, search};

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use harness::cli::OwnProcess;
+use harness::pool::worker::OwnProcess;
 use madsim::{Config, runtime::Runtime};
 use spin::Mutex;
 use tracing::Dispatch;

@@ -67,7 +67,7 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
     findings
 }
 
-fn is_within(path: &str, module: &str) -> bool {
+pub(super) fn is_within(path: &str, module: &str) -> bool {
     path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
@@ -107,7 +107,7 @@ fn other_workloads(file: &File, tokens: &[Token<'_>], module: &str) -> Vec<Findi
 }
 
 /// The paths that begin with `crate` or `super`, from the root of the crate and with their lines.
-fn paths(tokens: &[Token<'_>], module: &str) -> Vec<(usize, String)> {
+pub(super) fn paths(tokens: &[Token<'_>], module: &str) -> Vec<(usize, String)> {
     // The inline modules around a token, each with the position of its end.
     let mut inline: Vec<(&str, usize)> = Vec::new();
     let mut found = Vec::new();

@@ -12,10 +12,10 @@ pub mod frozen;
 use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
 use harness::{
-    cli::output::counted,
     event::{Exit, SimulatorEvent, Text},
     plan::Nanos,
     system::ClientEvent,
+    text::counted,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

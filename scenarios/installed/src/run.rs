@@ -64,9 +64,9 @@ use std::{process::ExitCode, time::Duration};
 
 use harness::{
     Plan, RunOptions,
-    cli::{activity, auxiliary_runs, interrupt, provisional},
     isolated::Request,
     plan::Nanos,
+    pool::{activity, auxiliary_runs, interrupt, provisional},
     result::RunResult,
     verdict::{Class, Verdict},
 };

@@ -34,7 +34,7 @@ use harness::{
     Outcome, Plan, RunOptions, Scenario, System,
     any::Backend,
     check::CheckSpec,
-    cli::input::Refused,
+    error::Refused,
     event::{Event, Value},
     losses::Effort,
     plan::{FactSpec, KnobSpec},

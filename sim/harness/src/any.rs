@@ -20,13 +20,13 @@ mod typed;
 
 use std::{marker::PhantomData, time::Duration};
 
-pub(crate) use self::systems::Systems;
 #[doc(hidden)]
 pub use self::{
     backend::{AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan},
     plan::{AnyPlan, AnyUnplanned, PlanningResult},
 };
 use self::{released::ReleasedBackend, typed::TypedOperations};
+pub(crate) use self::{systems::Systems, typed::CheckedFile};
 use crate::{
     evidence::Term,
     plan::{Action as _, Kind, KnobSpec, Vocabulary, vocabulary},

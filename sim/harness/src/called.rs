@@ -11,7 +11,7 @@ pub fn command(cargo_command: &str) -> String {
     let is_run_by_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
     let name = std::env::args_os().next().map(|name| word(Path::new(&name)));
     let mut words = vec![choose_command(cargo_command, name, is_run_by_cargo)];
-    words.extend(super::invocation::selection().iter().map(|argument| word(Path::new(argument))));
+    words.extend(crate::invocation::selection().iter().map(|argument| word(Path::new(argument))));
     words.join(" ")
 }
 

@@ -2,6 +2,8 @@
 //!
 //! When a saved plan runs again, these results show whether the case that failed really passed, or was just skipped.
 
+pub mod cause;
+
 use serde::{Deserialize, Serialize};
 
 /// The name of the checker that reports failures of the user's own test. Their fingerprints have the form

@@ -11,66 +11,39 @@
 //! | `run`, `replay`, `plan`, `list`, `check`, `determinism`, `compare`, `confirm`, `fuzz`, `corpus`, `shrink`, `report`, `explain`, `defects`, `reference` | one command each |
 //! | `test` | `run` for a system that is described by command-line options, such as a user's test suite |
 //! | `worker` | the process in which plans run |
-//! | `activity` | the latest status message of a long run |
-//! | `campaign` | the worker pool, the totals of many runs, and saving failures |
 //! | `output` | tables and reports, for people and for CI servers |
-//! | `input`, `seeds`, `exit` | validation of plan files and names, seed ranges, exit statuses |
-//! | `overwrite` | decides whether an output may replace an existing file |
+//! | `input`, `seeds` | validation of plan files and names, and seed ranges |
 //! | `tested` | selects the system under test, and generates its plans |
-//! | `aimed_plans` | the recording run of a Rust system |
-//! | `invocation` | the command line inside a test binary |
-//! | `regression_plan` | a saved plan as a regression test for a later build |
 //! | `current_build` | the options that run a saved plan against the current build |
-//! | `fix_confidence` | the statistics that decide whether a failure is fixed |
-//! | `known`, `focus` | the options `--known`, `--focus` and `--until` |
-//! | `cache` | the option `--no-cache`, and the size limit of the cache |
-//! | `auxiliary_runs` | the time limit of the runs that generate plans or explain a failure |
+//! | `known`, `focus`, `cache` | the options `--known`, `--focus`, `--until` and `--no-cache` |
 //! | `help` | groups the commands in `--help` |
-//! | `provisional` | a violation that a worker is still verifying |
-//! | `called` | the program name and shell quoting, for suggested commands |
 //! | `state` | restores the disks of a failed run, for the `open` command |
 //! | `meter` | measures CPU time and memory |
+//!
+//! No other module of this crate imports this one, uses clap or prints.
 
 #[doc(hidden)]
-pub mod activity;
-mod aimed_plans;
-#[doc(hidden)]
-pub mod auxiliary_runs;
-#[doc(hidden)]
 pub mod cache;
-#[doc(hidden)]
-pub mod called;
-pub(crate) mod campaign;
-pub(crate) mod check;
+mod check;
 mod compare;
 mod confirm;
 mod corpus;
 mod current_build;
 pub mod defects;
 mod determinism;
-pub mod exit;
 mod explain;
-mod fix_confidence;
 mod focus;
 mod fuzz;
 mod help;
 pub mod input;
-#[doc(hidden)]
-pub mod invocation;
 mod known;
 mod list;
 #[doc(hidden)]
 pub mod meter;
 #[doc(hidden)]
 pub mod output;
-#[doc(hidden)]
-pub mod overwrite;
 mod plan;
-#[doc(hidden)]
-pub mod provisional;
 mod reference;
-mod regression_plan;
-mod regression_test;
 mod replay;
 mod report;
 mod run;
@@ -83,29 +56,26 @@ pub mod test;
 mod tested;
 mod worker;
 
-#[doc(hidden)]
-pub use worker::OwnProcess;
-
 use std::{panic::AssertUnwindSafe, path::Path, process::ExitCode, sync::Arc};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 #[doc(hidden)]
-pub use self::{
-    campaign::interrupt,
-    run::jobs,
-    seeds::Seeds,
-    tested::Paths,
-    worker::{dependent_command, is_worker},
-};
+pub use self::{run::jobs, seeds::Seeds, tested::Paths};
+pub use crate::exit;
 use crate::{
     any::{AnySystem, Systems},
+    error::Refused,
+    invocation, notices,
+    pool::auxiliary_runs,
     system::System,
+    version::RELEASE,
 };
-
-/// The release number that `--version` prints and saved plans record. It differs from this crate's version, which never
-/// changes.
-const RELEASE: &str = "0.8.0";
+#[doc(hidden)]
+pub use crate::{
+    called,
+    pool::{activity, interrupt, worker::is_worker},
+};
 
 /// The ids of the arguments whose value can be a plan, a system file, a corpus or a system name. [`main_if_named`]
 /// inspects them to decide whether a command line is meant for its system.
@@ -272,7 +242,7 @@ impl Program {
             Ok(Ok(status)) => status,
             Ok(Err(error)) => {
                 output::print_error(&format!("error: {error:#}"));
-                if error.is::<input::Refused>() { exit::USAGE } else { exit::VOID }
+                if error.is::<Refused>() { exit::USAGE } else { exit::VOID }
             }
             Err(_) => exit::VOID,
         };
@@ -282,6 +252,7 @@ impl Program {
     /// Applies `--no-cache`, resets SIGCHLD, and calls the function that implements the subcommand. Returns the
     /// subcommand's exit status.
     fn dispatch(&self, matches: &ArgMatches) -> anyhow::Result<u8> {
+        notices::listen(&output::StandardError);
         cache::apply_option(matches)?;
         if matches.subcommand_name() != Some("worker") {
             // If we inherited an ignored SIGCHLD, waiting for a child fails. Installing a handler undoes that, for our
@@ -301,7 +272,7 @@ impl Program {
             Command::Explain(args) => explain::explain(systems, args),
             Command::Plan(args) => plan::plan(systems, args),
             Command::List(args) => list::list(systems, args),
-            Command::Check(args) => systems.first().typed.check(args),
+            Command::Check(args) => check::check(systems.first(), args),
             Command::Determinism(args) => determinism::determinism(systems, args),
             Command::Compare(args) => compare::compare(systems, args),
             Command::Fuzz(args) => fuzz::fuzz(systems, args),

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cli::output::{counted, text::inline},
     evidence::{Evidence, Row},
     result::RunResult,
+    text::{counted, inline},
     verdict::Class,
 };
 

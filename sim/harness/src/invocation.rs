@@ -50,18 +50,18 @@ impl SelectedTest {
 }
 
 /// Returns the arguments that select a test. An ordinary program has none.
-pub(super) fn selection() -> Vec<OsString> {
+pub(crate) fn selection() -> Vec<OsString> {
     let words: Vec<OsString> = std::env::args_os().collect();
     SelectedTest::parse(&words).map(|(_, count)| words[1..count].to_vec()).unwrap_or_default()
 }
 
 /// Returns the program's name, followed by Reenact's arguments.
-pub(super) fn arguments() -> impl Iterator<Item = OsString> {
+pub(crate) fn arguments() -> impl Iterator<Item = OsString> {
     std::env::args_os().take(1).chain(std::env::args_os().skip(1 + selection().len()))
 }
 
 /// Returns a command that starts this program again. A rebuild replaces the executable's file, but not this path.
-pub(super) fn own_command() -> Command {
+pub(crate) fn own_command() -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.args(selection());
     command

@@ -20,10 +20,11 @@ pub use self::{entry::KnownEntry, fault::FaultLabel};
 use crate::{
     any::AnyPlan,
     cases::TIMING_ASSUMPTIONS,
-    cli::output::{self, counted, text::inline},
     failure::ReportedFailure,
+    notices,
     plan::field::quote,
     result::RunResult,
+    text::{counted, inline},
     verdict::Class,
 };
 
@@ -125,7 +126,7 @@ pub fn unused_entries<'a>(entries: &'a [KnownEntry], hits: &BTreeMap<String, u64
 pub fn warn_about_loose_matches<'a>(entries: &[KnownEntry], fingerprints: impl IntoIterator<Item = &'a String>) {
     for fingerprint in fingerprints {
         for warning in loose_match_warnings(entries, fingerprint) {
-            output::print_error(&warning);
+            notices::note(&warning);
         }
     }
 }

@@ -35,6 +35,11 @@
 //! | [`renamed`] | old names that may still appear in plans and event files |
 //! | [`any`] | type-erased systems and plans |
 //! | [`cli`] | the command line |
+//! | [`campaign`] | runs many generated plans, and keeps their failures |
+//! | `questions` | reruns a plan to explain, shrink or confirm its failure |
+//! | [`pool`] | the worker processes |
+//! | `known` | matches failures against those that the user listed as known |
+//! | [`notices`], [`text`], [`error`], [`exit`] | hints and progress, escaping, refused input, and exit statuses |
 //! | [`shrink`] | finds a smaller plan that fails in the same way |
 //! | [`isolated`] | the request and response for a run in an isolated process |
 //! | [`seed`] | seeds, and the named random streams derived from them |
@@ -50,15 +55,25 @@ pub mod aiming;
 #[doc(hidden)]
 pub mod any;
 #[doc(hidden)]
+pub mod cache;
+#[doc(hidden)]
+pub mod called;
+#[doc(hidden)]
+pub mod campaign;
+#[doc(hidden)]
 pub mod cases;
 pub mod check;
 pub mod cli;
 pub mod costs;
 #[doc(hidden)]
 pub mod counter;
+#[doc(hidden)]
+pub mod error;
 pub mod event;
 #[doc(hidden)]
 pub mod evidence;
+#[doc(hidden)]
+pub mod exit;
 #[doc(hidden)]
 pub mod explored;
 #[doc(hidden)]
@@ -68,14 +83,23 @@ pub mod failure;
 #[doc(hidden)]
 pub mod generate;
 #[doc(hidden)]
+pub mod invocation;
+#[doc(hidden)]
 pub mod isolated;
+mod known;
 #[doc(hidden)]
 pub mod losses;
+mod mutations;
+#[doc(hidden)]
+pub mod notices;
 #[doc(hidden)]
 pub mod obligations;
 pub mod plan;
 #[doc(hidden)]
+pub mod pool;
+#[doc(hidden)]
 pub mod properties;
+mod questions;
 pub mod recorder;
 pub mod registry;
 pub mod renamed;
@@ -90,8 +114,11 @@ pub mod shapes;
 pub mod shrink;
 pub mod survival;
 pub mod system;
+#[doc(hidden)]
+pub mod text;
 pub mod trigger;
 pub mod verdict;
+mod version;
 
 // The exported macros use serde through this path, so their callers need not depend on it.
 #[doc(hidden)]

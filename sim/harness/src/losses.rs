@@ -12,8 +12,8 @@ use std::{
 
 use crate::{
     any::AnySystem,
-    cli::{auxiliary_runs, campaign::interrupt},
     plan::{Nanos, Plan},
+    pool::{auxiliary_runs, interrupt},
     run::{Outcome, RunOptions, RunStats},
     survival::{DiskModel, Lost, OtherLoss, OtherLosses, PowerLoss},
     system::System,

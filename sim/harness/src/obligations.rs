@@ -10,8 +10,8 @@ use serde::Serialize;
 
 use crate::{
     any::AnySystem,
-    cli::output::{counted, text::inline},
     evidence::{self, Row, Term},
+    text::{counted, inline},
 };
 
 /// Whether one run met an obligation: something that the system file declares, and that at least one run must exercise.

@@ -19,8 +19,13 @@
 //! Workers start from `/proc/self/exe`, because a rebuild replaces the executable file. Each has its own process group,
 //! so Ctrl-C in a terminal reaches only this process.
 
+pub mod activity;
+pub mod auxiliary_runs;
+pub mod interrupt;
 mod process;
+pub mod provisional;
 mod repetition;
+pub mod worker;
 
 use std::{
     ops::ControlFlow,
@@ -43,14 +48,8 @@ use self::{
 };
 use crate::{
     any::{AnyPlan, AnySystem, CutPlan},
-    cli::{
-        activity,
-        campaign::{coverage, interrupt},
-        provisional,
-        replay::LogFilter,
-        worker::{Job, Reply},
-    },
-    plan::SYSTEM_NAME_KEY,
+    plan::{Nanos, SYSTEM_NAME_KEY},
+    pool::worker::{Job, Reply},
     report::{RunHistory, blame::Blame, related_operations},
     result::RunResult,
     run::{DISK_SPACE, RUN_TIMEOUT},
@@ -116,7 +115,7 @@ pub struct Pool {
     /// Another build of Reenact to start as the workers, for `compare` and `confirm`. `None` uses this one.
     pub other_executable: Option<&'static Path>,
     /// Selects the lines of standard error to print if `forward_stderr` is set. `None` prints all of them.
-    pub log_filter: Option<&'static LogFilter>,
+    pub log_filter: Option<&'static (dyn Fn(&str) -> bool + Sync)>,
     /// The time at which the pool abandons all runs, as if the user had interrupted it.
     pub deadline: Option<Instant>,
     /// The name and value of an extra environment variable for the workers. It carries a directory listing (see
@@ -195,6 +194,24 @@ struct Delivery {
 }
 
 impl Pool {
+    /// Returns a pool that runs each plan once. Without a `run_timeout`, that of the system applies.
+    pub(crate) fn new(system: &'static AnySystem, workers: usize, run_timeout: Option<Nanos>) -> Self {
+        Self {
+            system,
+            workers,
+            run_timeout: run_timeout.map_or(system.run_timeout, Nanos::duration),
+            confirm_failures: false,
+            spot_check_one_in: 0,
+            forward_stderr: false,
+            leak_entropy: false,
+            collect_report: false,
+            other_executable: None,
+            log_filter: None,
+            deadline: None,
+            extra_env: None,
+        }
+    }
+
     /// Lists the directory that contains the plan's system file, and returns a pool that passes this listing to its
     /// workers. All runs then see the same files, even if new ones appear in that directory later.
     pub(crate) fn with_directory_listing(self, plan: &AnyPlan) -> Self {
@@ -331,7 +348,7 @@ impl Pool {
         // and a worker that died left no trace to hash.
         let lacks_hash = job.options.without_hash && first.result.trace_hash == 0 && first.result.stats.steps > 0;
         job.options.without_hash = false;
-        if lacks_hash && coverage::should_save(first.result.verdict.class) {
+        if lacks_hash && !matches!(first.result.verdict.class, Class::Pass | Class::Unarmed) {
             let hashed = self.run_job(worker, &job, search, stop)?;
             if search.is_some() && self.was_interrupted(hashed.as_ref()) {
                 return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));

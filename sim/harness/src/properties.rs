@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    cli::output::counted,
     evidence::{Assertion, AssertionResult, Evidence, Row},
+    text::counted,
 };
 
 /// An assertion in a program under test, with its results over one or more runs.

@@ -22,14 +22,12 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     aiming::Aiming,
     any::Backend,
+    called,
     check::CheckSpec,
-    cli::{
-        called,
-        defects::{self, Mutations},
-        input,
-    },
+    error::Refused,
     event::{Event, Header, Value},
     losses,
+    mutations::{Ended, Mutations, Tried},
     plan::{Action, FactSpec, KnobSpec, Plan, Words},
     registry::{Entry, List},
     renamed::Renamed,
@@ -44,7 +42,7 @@ use crate::{
 pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
 
 #[doc(hidden)]
-pub use crate::cli::campaign::known::{FaultLabel, KnownEntry, always_accepts, may_accept};
+pub use crate::known::{FaultLabel, KnownEntry, always_accepts, may_accept};
 pub use named::Named;
 pub use planners::{FalliblePlanner, Planner, Unplanned};
 pub use setup::Setup;
@@ -220,15 +218,15 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// Runs a plan once with each of `defects` enabled, and returns the verdict and CPU time of each run. Returns
     /// `None` unless the system has a faster way than separate runs.
-    fn try_defects(plan: &Plan<Self>, defects: &[String]) -> Option<Vec<defects::Tried>> {
+    fn try_defects(plan: &Plan<Self>, defects: &[String]) -> Option<Vec<Tried>> {
         let _ = (plan, defects);
         None
     }
 
     /// Runs `defects --mutations`: a mutation test, which checks whether plans detect small automatic changes to the
     /// system's code. Returns the command's exit status.
-    fn mutations(_: &Mutations) -> defects::Ended {
-        Err(input::Refused("--mutations: this system has no build with mutations".to_owned()).into())
+    fn mutations(_: &Mutations) -> Ended {
+        Err(Refused("--mutations: this system has no build with mutations".to_owned()).into())
     }
 
     /// Returns the names of the facts (events that processes report) to show in the timeline of a failure.
@@ -284,7 +282,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// Parses the system file at `name`, if it is one. Replaced by [`External::read`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn read_setup(name: &Path) -> Option<Result<Self::Setup, input::Refused>> {
+    fn read_setup(name: &Path) -> Option<Result<Self::Setup, Refused>> {
         Self::external()?.read(name)
     }
 

@@ -1,4 +1,4 @@
-//! Escapes untrusted text, from users and their programs, before it becomes part of the output.
+//! Formats text, and escapes what comes from users and their programs before it becomes part of the output.
 //!
 //! Terminals interpret control characters. CI servers interpret lines that begin with `::`, and `##[` anywhere in a
 //! line. So untrusted text never begins a line, and its control characters are escaped.
@@ -32,6 +32,28 @@ pub fn continued(text: &str, indent: &str) -> String {
 pub fn guarded(text: &str) -> String {
     let guard = |line: &str| if line.trim_start().starts_with("::") { BAR } else { "" };
     text.lines().map(|line| format!("{}{}\n", guard(line), inline(line))).collect()
+}
+
+/// Returns a count with its noun, such as `1 run` or `2 runs`.
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Splits a line at spaces into lines of at most `width` characters. A longer word is not split.
+pub(crate) fn wrap(line: &str, width: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut current = String::new();
+    for word in line.split(' ') {
+        if !current.is_empty() && current.chars().count() + word.chars().count() >= width {
+            lines.push(std::mem::take(&mut current));
+        }
+        if !current.is_empty() {
+            current.push(' ');
+        }
+        current.push_str(word);
+    }
+    lines.push(current);
+    lines
 }
 
 #[cfg(test)]

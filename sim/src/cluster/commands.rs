@@ -12,7 +12,7 @@ use std::{
 };
 
 use env::event::Facts;
-use harness::cli::{self, exit, invocation::SelectedTest};
+use harness::{cli, exit, invocation::SelectedTest};
 
 use super::{
     Cluster, mistakes,

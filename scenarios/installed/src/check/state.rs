@@ -14,7 +14,7 @@ use std::{
     ops::Bound,
 };
 
-use harness::{cli::output::counted, event::path_matches, verdict::normal};
+use harness::{event::path_matches, text::counted, verdict::normal};
 
 pub use self::varying::VaryingLines;
 use super::SURVIVES;

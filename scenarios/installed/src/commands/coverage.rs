@@ -20,14 +20,15 @@ use std::{
 use anyhow::Context as _;
 use harness::{
     GenerateOptions,
+    campaign::overwrite::OutputKind,
     cli::{
-        self, Paths, Seeds, exit,
-        input::{self, Refused},
-        interrupt,
+        self, Paths, Seeds, input,
         output::{self, progress},
-        overwrite::OutputKind,
     },
+    error::Refused,
+    exit,
     plan::Nanos,
+    pool::interrupt,
     system::Setup as _,
 };
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use harness::{
     GenerateOptions, Outcome, Plan,
     any::{Backend as _, Depth},
-    cli::input::Refused,
+    error::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, Recorded},
     registry::Entry,

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use harness::cli::cache::{SIZE, size};
+use harness::cache::{SIZE, size};
 use machine::{
     BootOptions, Snapshot,
     cluster::{Cluster, Inputs},

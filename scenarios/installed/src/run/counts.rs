@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use functions::{Owner, Role};
-use harness::{Plan, RunOptions, cli::auxiliary_runs, run::RUN_TIMEOUT};
+use harness::{Plan, RunOptions, pool::auxiliary_runs, run::RUN_TIMEOUT};
 use machine::cluster::{CodeFile, Entry};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use harness::{Plan, RunOptions, cli::auxiliary_runs, plan::Vocabulary};
+use harness::{Plan, RunOptions, plan::Vocabulary, pool::auxiliary_runs};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use harness::{Plan, RunOptions, cli::auxiliary_runs, isolated::Request, plan::Nanos};
+use harness::{Plan, RunOptions, isolated::Request, plan::Nanos, pool::auxiliary_runs};
 use machine::{Bytecode, Survey, cluster::PrivateStallPoints};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

@@ -13,8 +13,8 @@ use std::{
 
 use harness::{
     Plan, RunOptions,
-    cli::auxiliary_runs,
     plan::{Vocabulary, vocabulary::HAND_WRITTEN},
+    pool::auxiliary_runs,
 };
 use machine::{
     BootOptions, Program,

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use harness::cli::output::counted;
+use harness::text::counted;
 use machine::cluster;
 use serde::{Deserialize, Serialize};
 

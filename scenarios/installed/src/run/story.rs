@@ -19,7 +19,7 @@ mod warnings;
 
 use std::collections::BTreeSet;
 
-use harness::{Body, cli::output::counted, plan::Nanos, recorder::Record};
+use harness::{Body, plan::Nanos, recorder::Record, text::counted};
 
 use self::item::Item;
 use super::core::Core;

@@ -5,9 +5,9 @@
 //! totals into text.
 
 use harness::{
-    cli::output::counted,
     evidence::{Ending, Evidence, Row, Term},
     run::Coverage,
+    text::counted,
 };
 
 use super::{controls::sweeps::SWEEP_STATES_ROW, parts::clients::OperationCounts, world::World};

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{Plan, RunOptions, System as _, cli::auxiliary_runs, plan::Nanos, result::RunResult};
+use harness::{Plan, RunOptions, System as _, plan::Nanos, pool::auxiliary_runs, result::RunResult};
 use machine::{HERE, disk::Image, kernel::delays::GROUPINGS};
 use serde::{Deserialize, Serialize};
 

@@ -20,10 +20,7 @@ mod toml_text;
 use std::{collections::BTreeMap, path::Path};
 
 use compose::{Condition, Node, Place, Project, Service, Value};
-use harness::{
-    cli::{called::word, output::hint},
-    plan::Fields,
-};
+use harness::{called::word, notices::hint, plan::Fields};
 use images::{Image, Store};
 
 use self::service::{is_host_setting, string_list};

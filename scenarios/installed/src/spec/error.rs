@@ -6,7 +6,8 @@ use std::{
 };
 
 use harness::{
-    cli::{called::word, input::Refused},
+    called::word,
+    error::Refused,
     plan::{PlanError, Problem},
 };
 

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{System as _, cli::output::hint, plan::is_plan};
+use harness::{System as _, notices::hint, plan::is_plan};
 
 use super::{Installed, SystemError, SystemFile, compose, images, settings::Variables};
 

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use harness::{
     Plan,
-    cli::called::word,
+    called::word,
     plan::{Field as _, Fields, Knob, Nanos, PlanError, Problem, Spot},
     system::KnownEntry,
 };

@@ -12,7 +12,7 @@ use std::{
 use harness::{
     GenerateOptions, Plan, RunOptions,
     any::{AnyPlan, AnyPlanner, AnySystem, Backend, Depth, Diagnosis, RunVariant, Search, StrongerPlan},
-    cli::input::Refused,
+    error::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, RecordedFailure},
     registry::Entry,

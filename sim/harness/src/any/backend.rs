@@ -13,7 +13,7 @@ use std::{
 
 use super::{AnyPlan, AnySystem, PlanningResult};
 use crate::{
-    cli::input::Refused,
+    error::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, RecordedFailure},
     registry::Entry,

@@ -11,7 +11,7 @@ use std::{
 
 use super::{AnyPlan, AnyPlanner, AnySystem, Backend, Depth};
 use crate::{
-    cli::input::Refused,
+    error::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, Plan, RecordedFailure},
     registry::Entry,

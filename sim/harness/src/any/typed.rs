@@ -3,16 +3,18 @@
 //! Each method recovers the typed plan, calls generic code, and erases the type of the result. This file is compiled
 //! once for each system, so keep its methods thin.
 
-use std::{marker::PhantomData, path::Path};
+use std::{io::BufRead, marker::PhantomData, path::Path};
 
 use super::{AnyPlan, AnySystem};
 use crate::{
     aiming::Recording,
-    cli::{
-        self,
-        defects::{Ended, Mutations, Tried},
+    check::{Checks, Tally, Violation},
+    event::{
+        Event, Header,
+        file::{FileError, Reader},
+        readable,
     },
-    event::{Event, Header, readable},
+    mutations::{Ended, Mutations, Tried},
     plan::{Knobs, Place, Plan, PlanError, Remark},
     registry::{self, List},
     renamed::Renamed,
@@ -89,8 +91,12 @@ pub(crate) trait TypedOperations: Sync {
     fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>>;
     /// Runs `defects --mutations`, the system's mutation test, and returns the command's exit status.
     fn mutations(&self, options: &Mutations) -> Ended;
-    /// Runs the `check` command, which checks recorded history files or event files, and returns its exit status.
-    fn check(&self, args: cli::check::Args) -> Ended;
+    /// Passes the events in a file to all checkers but the `disabled` ones. The outer error names an unknown checker.
+    fn check_events(
+        &self,
+        file: &mut dyn BufRead,
+        disabled: &[String],
+    ) -> anyhow::Result<Result<CheckedFile, FileError>>;
     /// Returns all lists that the `list` command can print for this system.
     fn lists(&self) -> Vec<List>;
     /// Returns the names of the extra scenarios (plan generators) that the system file in `setup` adds to those of the
@@ -101,6 +107,15 @@ pub(crate) trait TypedOperations: Sync {
     fn left_out(&self) -> Vec<LeftOut>;
     /// Makes all later runs nondeterministic, to test that the `determinism` command notices.
     fn leak_entropy(&self);
+}
+
+/// What the checkers found in an event file.
+pub(crate) struct CheckedFile {
+    pub version: u32,
+    pub nodes: Vec<String>,
+    pub events: u64,
+    pub tallies: Vec<Tally>,
+    pub violations: Vec<Violation>,
 }
 
 /// Selects the plan to generate: the scenario's name, the setup from a system file (if any), and the seed.
@@ -256,8 +271,28 @@ impl<S: System> TypedOperations for PhantomData<S> {
         S::mutations(options)
     }
 
-    fn check(&self, args: cli::check::Args) -> Ended {
-        cli::check::check::<S>(args)
+    fn check_events(
+        &self,
+        file: &mut dyn BufRead,
+        disabled: &[String],
+    ) -> anyhow::Result<Result<CheckedFile, FileError>> {
+        let reader = match Reader::<S, _>::new(file) {
+            Ok(reader) => reader,
+            Err(error) => return Ok(Err(error)),
+        };
+        let (version, nodes) = (reader.version(), reader.header().nodes.clone());
+        let mut checks = Checks::<S>::without(reader.header(), disabled)?;
+        let mut events = 0;
+        for event in reader {
+            match event {
+                Ok(event) => _ = checks.on(&event),
+                Err(error) => return Ok(Err(error)),
+            }
+            events += 1;
+        }
+        checks.finish();
+        let (tallies, violations) = (checks.tallies().to_vec(), checks.violations().to_vec());
+        Ok(Ok(CheckedFile { version, nodes, events, tallies, violations }))
     }
 
     fn lists(&self) -> Vec<List> {

@@ -6,7 +6,8 @@ use crate::{
     RunOptions,
     aiming::{self, Recording},
     any::{AnyPlan, AnyPlanner, AnySystem, AnyUnplanned},
-    cli::{auxiliary_runs, output},
+    notices,
+    pool::auxiliary_runs,
     verdict::Class,
 };
 
@@ -21,7 +22,7 @@ struct Recorded {
 }
 
 /// Returns the planner for a system, if it aims its faults. The first random plan waits for the recording run.
-pub(super) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
+pub(crate) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
     if !system.aims_faults {
         return None;
     }
@@ -48,7 +49,7 @@ pub(super) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
 fn record(plan: &AnyPlan) -> Result<Recorded, String> {
     let system = plan.system;
     if !system.sites.is_empty() && system.steps.iter().all(|kind| kind.name != "failpoint") {
-        output::hint("no step of `sim::cluster` sets failpoints; use `sim::runner` to test yours");
+        notices::hint("no step of `sim::cluster` sets failpoints; use `sim::runner` to test yours");
     }
 
     let options = RunOptions { log: Some(aiming::LOG_FILTER.to_owned()), without_hash: true, ..RunOptions::default() };

@@ -20,13 +20,11 @@ use serde::{Deserialize, Serialize};
 use self::states::States;
 use crate::{
     any::{AnyPlan, AnySystem},
-    cli::{
-        campaign::known::{self, KNOWN},
-        regression_plan::NEEDS_MET,
-    },
     evidence::{Evidence, Row},
     fact_shares,
+    known::{self, KNOWN},
     obligations::{self, Obligation},
+    questions::regression_plan::NEEDS_MET,
     result::RunResult,
     run::{Asked, Coverage, RunStats},
     verdict::Class,

@@ -3,22 +3,17 @@
 //! Finding no violation is not enough to pass: the runs must also have tested what they claim to test. An [`Assessor`]
 //! therefore looks for every [`InconclusiveReason`], and the status is 3 if there is one and no run failed.
 
-use super::{
-    coverage::{
-        Totals,
-        gaps::{self, Gap},
-    },
-    known,
+use super::coverage::{
+    Totals,
+    gaps::{self, Gap},
 };
 use crate::{
     any::AnySystem,
-    cli::{
-        exit,
-        output::{case::Case, counted, text::inline},
-    },
     evidence::Row,
+    exit, known,
     obligations::{self, Obligation},
     properties::Property,
+    text::{counted, inline},
     verdict::Class,
 };
 
@@ -199,20 +194,6 @@ impl Assessment {
         exit::worse(&[exit::PASSED, exit::NOTHING, exit::VOID, exit::VIOLATION], one, other)
     }
 
-    /// Returns a failed test case for each reason why the runs are inconclusive, because CI servers would show skipped
-    /// runs as a success. Runs without a verdict are left out, since they have their own test cases.
-    pub fn cases(&self) -> impl Iterator<Item = Case> {
-        self.inconclusive_reasons.iter().filter_map(|reason| match reason {
-            InconclusiveReason::NoVerdict(_) => None,
-            InconclusiveReason::ImpossibleObligation(obligation) => {
-                let line = obligation.line();
-                let case = Case::inconclusive("obligations", &obligation.title(), &line);
-                Some(Case { headline: line, ..case })
-            }
-            _ => Some(Case::inconclusive(CAMPAIGN_SUITE, &reason.title(), reason.explanation())),
-        })
-    }
-
     /// Returns the `doubts` field of `--json`: the distinct kinds of reasons why the runs are inconclusive.
     pub(crate) fn inconclusive_kinds(&self) -> Vec<&'static str> {
         let mut kinds: Vec<_> = self.inconclusive_reasons.iter().map(InconclusiveReason::kind).collect();
@@ -257,7 +238,7 @@ impl InconclusiveReason {
 
     /// Returns a short title for the reason. The title is also the name of the test case by which a CI server tracks
     /// the reason across jobs.
-    fn title(&self) -> String {
+    pub(crate) fn title(&self) -> String {
         let title = match self {
             Self::NoVerdict(runs) => format!("{} without a verdict", counted(*runs, "run")),
             Self::Unarmed(name) => format!("unarmed: {name}"),
@@ -274,7 +255,7 @@ impl InconclusiveReason {
     }
 
     /// Returns the text after the title, which tells the user why the runs are inconclusive or what to do about it.
-    fn explanation(&self) -> &'static str {
+    pub(crate) fn explanation(&self) -> &'static str {
         match self {
             Self::NoVerdict(_) => "they prove nothing",
             Self::Unarmed(_) => "too many runs did not reach their trigger, so they prove nothing",
@@ -295,7 +276,7 @@ impl InconclusiveReason {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{cli::campaign::coverage::LACKING, counter::Counter, run::Target};
+    use crate::{campaign::coverage::LACKING, counter::Counter, run::Target};
 
     /// Builds the totals of one scenario, from the number of runs in each class.
     fn totals(classes: &[(&str, u64)]) -> Totals {

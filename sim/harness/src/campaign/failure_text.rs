@@ -7,23 +7,20 @@ use std::path::Path;
 
 use crate::{
     any::{AnyPlan, AnySystem, Depth},
+    called,
+    campaign::save::FailureFiles,
     cases::TEST_CHECKER,
-    cli::{
-        called,
-        campaign::{interrupt, pool::FinishedJob, save::FailureFiles},
-        output::{
-            progress, terminal,
-            text::{BAR, continued, guarded, inline},
-        },
-    },
     failure::{ReportedFailure, SubjectKind},
     plan::{Nanos, written::WrittenBytes},
+    pool::{FinishedJob, interrupt},
+    questions::explanation::{cheap_experiments, experiments},
     recorder::timeline,
     report::{
         blame::{self, Blame},
         cause, sentence,
     },
     result::RunResult,
+    text::{BAR, continued, guarded, inline},
     verdict::Class,
 };
 
@@ -182,7 +179,7 @@ fn append_stderr(text: &mut String, stderr: &str) {
 /// Escapes control characters in the text, and wraps it at spaces into lines of at most [`WRAP_WIDTH`] characters. A
 /// longer word is not split.
 fn wrap(text: &str) -> Vec<String> {
-    text.lines().flat_map(|line| terminal::wrap(&inline(line), WRAP_WIDTH)).collect()
+    text.lines().flat_map(|line| crate::text::wrap(&inline(line), WRAP_WIDTH)).collect()
 }
 
 /// Appends the run's failures besides the verdict. It leaves out further test cases and lines of a state, which the
@@ -265,15 +262,6 @@ fn script_section(plan: &AnyPlan, result: &RunResult) -> String {
     guarded(&text)
 }
 
-/// The environment variable that skips the extra runs which search for a failure's cause. Reenact's own tests set it
-/// when they check only the verdict, which no explanation can change.
-const SKIP_EXPLANATIONS_VARIABLE: &str = "REENACT_SKIP_EXPLANATIONS";
-
-/// Whether the extra runs that search for a failure's cause are switched off.
-pub(crate) fn skips_experiments() -> bool {
-    std::env::var_os(SKIP_EXPLANATIONS_VARIABLE).is_some()
-}
-
 /// Returns the report lines that explain a violation, such as the lost writes that cause it, followed by a shell script
 /// that repeats the plan's operations on a real server. The system searches for an explanation only if that is cheap.
 /// Even so, it can take many runs, so only reports that a person reads include it.
@@ -281,29 +269,11 @@ pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
     format_explanation(plan, result, &cheap_experiments(plan, result))
 }
 
-/// Performs the extra runs that explain a violation if they are cheap, and returns their results as unescaped lines.
-pub(crate) fn cheap_experiments(plan: &AnyPlan, result: &RunResult) -> Vec<String> {
-    if skips_experiments() {
-        return Vec::new();
-    }
-    experiments(plan, result, Depth::IfCheap)
-}
-
 /// Returns the report lines that explain a violation, followed by a shell script that repeats the plan's operations on
 /// a real server. The system may do as many extra runs as `depth` allows. Returns an empty string for other verdicts,
 /// and after an interruption.
 pub fn explanation_with_depth(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
     format_explanation(plan, result, &experiments(plan, result, depth))
-}
-
-/// Performs the extra runs that explain a violation, and returns their results as unescaped lines.
-pub(crate) fn experiments(plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
-    if !result.verdict.class.is_violation() || interrupt::happened() {
-        return Vec::new();
-    }
-    let lines = progress::during("searching for the cause", || plan.system.backend.explain(plan, result, depth));
-    // An aborted run looks like one that does not fail, so the explanation could be wrong.
-    if interrupt::happened() { Vec::new() } else { lines }
 }
 
 /// Formats the results of experiments, followed by the plan's shell script. Returns nothing after an interruption.

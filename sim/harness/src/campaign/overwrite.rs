@@ -11,7 +11,7 @@ use std::{
     path::Path,
 };
 
-use crate::cli::input::{self, Refused};
+use crate::error::Refused;
 
 /// Traces can have gigabytes, and this is enough to get past the comment at the top of a shrunk plan.
 const HEAD_BYTES: u64 = 1 << 20;
@@ -47,7 +47,7 @@ impl OutputKind {
     /// Checks that a file of this kind can be written to `path`, and destroys nothing else there. `flag` is the option
     /// that chose the path.
     pub fn check_destination(self, flag: &str, path: &Path) -> Result<(), Refused> {
-        input::out_file(flag, path)?;
+        out_file(flag, path)?;
         self.check_replaceable(flag, path)
     }
 
@@ -141,6 +141,38 @@ fn is_own_output_stream(file: &Metadata) -> bool {
         let metadata = stream.try_clone_to_owned().and_then(|stream| File::from(stream).metadata());
         metadata.is_ok_and(|stream| stream.dev() == file.dev() && stream.ino() == file.ino())
     })
+}
+
+/// Checks that an output file can be written or created. `flag` is the option that named it, for the error message.
+pub fn out_file(flag: &str, path: &Path) -> Result<(), Refused> {
+    if path.is_dir() {
+        return Err(Refused(format!("{flag}: {} is a directory; name a file in it", path.display())));
+    }
+    if path.exists() {
+        return check_writable(flag, path);
+    }
+    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if !directory.is_dir() {
+        return Err(Refused(format!("{flag}: the directory {} does not exist; create it first", directory.display())));
+    }
+    check_writable(flag, directory)
+}
+
+/// Checks that an output directory can be written or created. `flag` is the option that named it, for the error
+/// message.
+pub fn out_folder(flag: &str, path: &Path) -> Result<(), Refused> {
+    let existing = path.ancestors().find(|directory| directory.exists()).unwrap_or(Path::new("."));
+    if !existing.is_dir() {
+        return Err(Refused(format!("{flag}: {} is not a directory; name another one", existing.display())));
+    }
+    check_writable(flag, existing)
+}
+
+/// Checks that this process may write to an existing file or directory. `flag` is the option that named it, for the
+/// error message.
+fn check_writable(flag: &str, path: &Path) -> Result<(), Refused> {
+    rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
+        .map_err(|error| Refused(format!("{flag}: cannot write to {}: {error}; name another path", path.display())))
 }
 
 #[cfg(test)]

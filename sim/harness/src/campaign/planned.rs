@@ -13,11 +13,8 @@ use parking_lot::Mutex;
 
 use crate::{
     any::{AnyPlan, PlanningResult},
-    cli::{
-        campaign::pool::{FinishedJob, NOT_REPEATABLE, Pool, WORKER_LOST},
-        worker::Job,
-    },
     explored,
+    pool::{FinishedJob, NOT_REPEATABLE, Pool, WORKER_LOST, worker::Job},
     result::RunResult,
     run::{RUN_TIMEOUT, RunOptions},
     verdict::Class,

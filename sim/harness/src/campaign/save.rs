@@ -15,9 +15,15 @@ use anyhow::Context;
 
 use crate::{
     any::AnyPlan,
-    cli::{campaign::pool::FinishedJob, output::any_failure, overwrite::OutputKind, report},
+    campaign::{failure_text, overwrite::OutputKind},
     plan::{Nanos, vocabulary::HAND_WRITTEN},
-    report::page::Others,
+    pool::FinishedJob,
+    report::{
+        RunHistory,
+        blame::Blame,
+        page::{AnyPage, Others},
+    },
+    result::RunResult,
 };
 
 /// The extension of the temporary file that [`write_atomically`] fills before it renames it. A killed process can leave
@@ -96,10 +102,10 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
     let files = FailureFiles { plan: file("toml"), cut, whole, shortest, report: file("txt"), page, state, hangs_at };
 
     write_atomically(&files.plan, &plan.to_saved_text(result, build))?;
-    write_atomically(&files.report, &any_failure::full_report_with_control(plan, done))?;
+    write_atomically(&files.report, &failure_text::full_report_with_control(plan, done))?;
     if let (Some(page), Some(history)) = (&files.page, history) {
         let no_comparison_runs = Others::default();
-        report::write_html(page, &files.plan, plan, result, history, &no_comparison_runs, blame.as_ref())?;
+        write_html(page, &files.plan, plan, result, history, &no_comparison_runs, blame.as_ref())?;
     }
     if let (Some(path), Some(state)) = (&files.state, &result.state) {
         write_atomically(path, state)?;
@@ -192,6 +198,24 @@ fn write_and_sync(path: &Path, text: &str, replaces: Option<&Metadata>) -> std::
 pub fn sync_parent_dir(path: &Path) -> anyhow::Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| format!("cannot sync {}", dir.display()))
+}
+
+/// Renders the HTML report of one run, and writes it to `out`. `plan_file` is the path of the saved plan, for the
+/// commands that the report suggests. `others` holds the runs of variations of the plan, and `blame` the result of its
+/// run without faults.
+pub fn write_html(
+    out: &Path,
+    plan_file: &Path,
+    plan: &AnyPlan,
+    result: &RunResult,
+    history: &RunHistory,
+    others: &Others,
+    blame: Option<&Blame>,
+) -> anyhow::Result<()> {
+    let commands = failure_text::replay_and_shrink_commands(plan.system, plan_file);
+    let page =
+        AnyPage { plan, result, history, build: &crate::version::build_id(), commands: &commands, others, blame };
+    write_atomically(out, &page.html())
 }
 
 #[cfg(test)]

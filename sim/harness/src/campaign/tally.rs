@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::{
     any::AnyPlan,
-    cli::campaign::coverage::{RunRecord, Totals},
+    campaign::coverage::{RunRecord, Totals},
     result::RunResult,
     run::FAULTS_TOOK_EFFECT,
     verdict::{self, Class},

@@ -21,10 +21,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    cli::{exit, input},
-    system::System,
-};
+use crate::{any::AnySystem, cli::input, error::Refused, exit};
 
 /// Exit statuses from the least to the most important. With several files, `check` returns the most important one.
 const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::NOTHING, exit::VIOLATION, exit::VOID, exit::USAGE];
@@ -57,16 +54,16 @@ pub struct Args {
 }
 
 /// Runs the `check` command: checks each file in turn, and returns the most important exit status.
-pub fn check<S: System>(args: Args) -> anyhow::Result<u8> {
-    input::checks::<S>(&args.without_check)?;
+pub fn check(system: &AnySystem, args: Args) -> anyhow::Result<u8> {
+    input::validate_names("checker", &args.without_check, system.checkers.iter().map(|check| check.name))?;
     args.history.validate(args.files.len())?;
 
     // An unreadable file does not stop the command, so that the other files still get their verdicts.
     let mut worst = exit::PASSED;
     let mut errors = Vec::new();
     for file in &args.files {
-        let status = match check_file::<S>(file, &args) {
-            Err(error) if error.is::<input::Refused>() => {
+        let status = match check_file(system, file, &args) {
+            Err(error) if error.is::<Refused>() => {
                 errors.push(error.to_string());
                 exit::USAGE
             }
@@ -74,11 +71,11 @@ pub fn check<S: System>(args: Args) -> anyhow::Result<u8> {
         };
         worst = exit::worse(&PRECEDENCE, worst, status);
     }
-    if errors.is_empty() { Ok(worst) } else { Err(input::Refused(errors.join("\nerror: ")).into()) }
+    if errors.is_empty() { Ok(worst) } else { Err(Refused(errors.join("\nerror: ")).into()) }
 }
 
 /// Checks one event file or history, prints the result, and returns the exit status for that file.
-fn check_file<S: System>(file: &Path, args: &Args) -> anyhow::Result<u8> {
+fn check_file(system: &AnySystem, file: &Path, args: &Args) -> anyhow::Result<u8> {
     let name = escape_controls(file.display());
     // The name begins a line of output, and CI servers treat lines that begin with certain characters as commands.
     let name = if name.starts_with(|first: char| first.is_alphanumeric() || "./_".contains(first)) {
@@ -87,10 +84,10 @@ fn check_file<S: System>(file: &Path, args: &Args) -> anyhow::Result<u8> {
         format!("./{name}")
     };
 
-    let refused = |error| input::Refused(format!("cannot read the events {name}: {error}"));
+    let refused = |error| Refused(format!("cannot read the events {name}: {error}"));
     let mut reader = BufReader::new(File::open(file).map_err(refused)?);
     if is_event_file(reader.fill_buf().map_err(refused)?) {
-        return events::check_events::<S>(&name, reader, args);
+        return events::check_events(system, &name, &mut reader, args);
     }
     history::check_history(&name, reader, &args.history)
 }

@@ -15,17 +15,19 @@ use indicatif::ProgressBar;
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
-        campaign::pool::Pool,
-        exit, input,
+        input,
         output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
         tested::{Paths, TestedSystem},
-        worker::Job,
     },
     costs::{Change, Comparison, RUNS_MIN, TIME, WAITING},
+    error::Refused,
+    exit,
+    pool::{Pool, worker::Job},
     result::RunResult,
     scenario::GenerateOptions,
+    text::counted,
     verdict::Class,
 };
 
@@ -68,7 +70,7 @@ pub struct Args {
 /// Runs the `compare` command: runs the plans on both sides, prints the costs, and returns the exit status.
 pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let missing = "name an earlier PROGRAM, or name two system files, such as `compare redis-7.toml redis-8.toml`";
-    let before = args.before.ok_or_else(|| input::Refused(missing.to_owned()))?;
+    let before = args.before.ok_or_else(|| Refused(missing.to_owned()))?;
     let ComparedSides { old, new, tested, scenarios } =
         ComparedSides::from_arguments(systems, &before, &args.scenarios)?;
     input::validate_names("fact", args.per.as_slice(), tested.system.vocabulary.facts.iter().map(|fact| fact.name))?;
@@ -148,11 +150,11 @@ impl PlanCounts {
     /// Prints how many plans are excluded from the comparison because they do not pass on one of the named sides.
     fn print_excluded(&self, old: &str, new: &str) {
         if self.left_out > 0 {
-            let plans = output::counted(self.left_out, "plan");
+            let plans = counted(self.left_out, "plan");
             output::print(&format!("{plans} left out, because they do not pass with {old}\n"));
         }
         if self.newly_failing > 0 {
-            let plans = output::counted(self.newly_failing, "plan");
+            let plans = counted(self.newly_failing, "plan");
             output::print(&format!("{plans} passed with {old}, but not with {new}; the command `run` shows why\n"));
         }
         if self.left_out + self.newly_failing > 0 {
@@ -211,9 +213,7 @@ impl Side {
         };
         let why = why.lines().next().unwrap_or_default();
         Err(match self.program {
-            Some(path) => {
-                input::Refused(format!("{} is no earlier build of this program: {why}", path.display())).into()
-            }
+            Some(path) => Refused(format!("{} is no earlier build of this program: {why}", path.display())).into(),
             None => anyhow::anyhow!("no plan runs with {}: {why}; the command `run` shows more", self.name),
         })
     }
@@ -232,7 +232,7 @@ struct ComparedSides {
 impl ComparedSides {
     /// Interprets the positional arguments of `compare`. If `before` is a system file, the first of `names` must be a
     /// second one with the same machines. Otherwise `before` is an earlier build of this program.
-    fn from_arguments(systems: Systems, before: &Path, names: &[String]) -> Result<Self, input::Refused> {
+    fn from_arguments(systems: Systems, before: &Path, names: &[String]) -> Result<Self, Refused> {
         match TestedSystem::read(systems, before)? {
             Some(TestedSystem { setup: Some(old_setup), .. }) => {
                 Self::between_system_files(systems, before, old_setup, names)
@@ -242,9 +242,8 @@ impl ComparedSides {
     }
 
     /// Sets up a comparison of the executable `old_program` with this one. `names` are scenarios or a system file.
-    fn between_builds(systems: Systems, old_program: &Path, names: &[String]) -> Result<Self, input::Refused> {
-        let not_found =
-            |error| input::Refused(format!("cannot find the earlier build {}: {error}", old_program.display()));
+    fn between_builds(systems: Systems, old_program: &Path, names: &[String]) -> Result<Self, Refused> {
+        let not_found = |error| Refused(format!("cannot find the earlier build {}: {error}", old_program.display()));
         std::fs::metadata(old_program).map_err(not_found)?;
         let program = std::path::absolute(old_program).map_err(not_found)?;
         let (tested, scenarios) = TestedSystem::from_arguments(systems, names, &Paths::default())?;
@@ -262,7 +261,7 @@ impl ComparedSides {
         old_file: &Path,
         old_setup: AnyPlan,
         names: &[String],
-    ) -> Result<Self, input::Refused> {
+    ) -> Result<Self, Refused> {
         let old_name = old_file.display().to_string();
         let second = match names.first() {
             Some(name) => TestedSystem::read(systems, Path::new(name))?,
@@ -271,7 +270,7 @@ impl ComparedSides {
         let Some(tested) = second.filter(|second| second.system.is(old_setup.system)) else {
             let found = names.first().map(|second| format!(", not {second}")).unwrap_or_default();
             let why = format!("name the system file to compare with {old_name} behind it{found}");
-            return Err(input::Refused(why));
+            return Err(Refused(why));
         };
         let new_name = names[0].clone();
         let scenarios = names[1..].iter().map(|name| tested.scenario(name)).collect::<Result<_, _>>()?;
@@ -294,10 +293,10 @@ fn require_machines(
     machines: &[String],
     other_file: &str,
     other_machines: &[String],
-) -> Result<(), input::Refused> {
+) -> Result<(), Refused> {
     let Some(machine) = machines.iter().find(|machine| !other_machines.contains(machine)) else { return Ok(()) };
     let why = "the same faults need the same machines";
-    Err(input::Refused(format!("{file} has the machine `{machine}`, and {other_file} does not; {why}")))
+    Err(Refused(format!("{file} has the machine `{machine}`, and {other_file} does not; {why}")))
 }
 
 /// Prints the cost table and the verdict. Returns whether any cost grew by more than `percent`, or `None` if too few
@@ -308,7 +307,7 @@ fn print_costs(comparison: &Comparison, old_name: &str, new_name: &str, percent:
     let grown = changes.iter().filter(|change| change.exceeds(limit)).count();
     let per = comparison.fact().unwrap_or("operation");
     let table = cost_table(per, old_name, new_name, &changes, limit);
-    let runs = output::counted(comparison.runs, "plan");
+    let runs = counted(comparison.runs, "plan");
     if comparison.runs < RUNS_MIN {
         output::print(&format!("{table}\n\n{runs}: too few to tell; at least {RUNS_MIN} must pass, so add --seeds\n"));
         return None;

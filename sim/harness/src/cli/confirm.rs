@@ -19,29 +19,27 @@ use serde_json::{Value, json};
 use self::old_build::{OldBuild, old_build, record_test};
 use crate::{
     any::{AnyPlan, Systems},
-    cli::{
-        campaign::{
-            self,
-            coverage::{RunRecord, Totals},
-            exit_status::{Assessment, Assessor},
-            interrupt,
-            pool::{FinishedJob, Pool},
-            save,
-        },
-        current_build::CurrentBuildArgs,
-        exit,
+    campaign::{
+        coverage::{RunRecord, Totals},
+        exit_status::{Assessment, Assessor},
+        failure_text, overwrite, save,
+    },
+    cli::{current_build::CurrentBuildArgs, input, output, run::PoolArgs},
+    error::Refused,
+    evidence::Row,
+    exit,
+    plan::{Nanos, Recorded},
+    pool::{FinishedJob, Pool, interrupt},
+    questions::{
         fix_confidence::{self, Sightings},
-        input::{self, Refused},
-        output::{self, any_failure, counted, text::inline},
         regression_plan::{RETRY_SEEDS, RegressionPlan, may_hide_failure},
         regression_test::{
             MISS_CHANCE, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup, measure, run_in_order, stop_if,
         },
-        run::PoolArgs,
     },
-    evidence::Row,
-    plan::{Nanos, Recorded},
+    text::{counted, inline},
     verdict::Class,
+    version,
 };
 
 /// `confirm` stops running the old build after this many seeds reproduced the failure. If the new build then passes as
@@ -130,7 +128,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let recorded = plan.recorded.clone().filter(|recorded| recorded.class.is_violation()).ok_or_else(|| {
         Refused(format!("{} has no recorded failure; name a plan of `run`, `fuzz` or `shrink`", file.display()))
     })?;
-    input::out_folder("--out", &args.out)?;
+    overwrite::out_folder("--out", &args.out)?;
 
     let pool = Pool {
         deadline: Some(began + args.budget.duration()),
@@ -421,7 +419,7 @@ impl ConfirmResults {
         let mut text = String::new();
         for (build, UncountedRuns { count, example }) in &self.uncounted {
             let runs = counted(*count, "run");
-            let message = any_failure::message(self.regression.plan.system, &example.result);
+            let message = failure_text::message(self.regression.plan.system, &example.result);
             text += &format!("not counted: {runs} of the {build} build, such as this one:\n{message}");
         }
         text
@@ -492,7 +490,7 @@ impl ConfirmResults {
         let mut failures = Vec::new();
         if let Some(done) = &self.failure {
             let plan = self.regression.with_seed(done.number);
-            let files = save::save_failure(out, &plan, done, &campaign::build_id()).map_err(input::save_error)?;
+            let files = save::save_failure(out, &plan, done, &version::build_id()).map_err(input::save_error)?;
             let mut run = output::json::run(&plan, &done.result);
             run["plan"] = json!(files.plan);
             run["report"] = json!(files.report);
@@ -521,10 +519,10 @@ fn report_failure(results: &ConfirmResults, done: &FinishedJob, recorded: &Recor
     let plan = results.regression.with_seed(done.number);
     let verdict = &done.result.verdict;
     output::print(
-        &(any_failure::short_report(&plan, &done.result, &done.stderr) + &any_failure::involved_operations(done)),
+        &(failure_text::short_report(&plan, &done.result, &done.stderr) + &failure_text::involved_operations(done)),
     );
-    let files = save::save_failure(out, &plan, done, &campaign::build_id()).map_err(input::save_error)?;
-    output::print(&any_failure::follow_up_commands(plan.system, verdict.class, &files));
+    let files = save::save_failure(out, &plan, done, &version::build_id()).map_err(input::save_error)?;
+    output::print(&failure_text::follow_up_commands(plan.system, verdict.class, &files));
 
     output::print(&format!("{} before this failure\n", results.counts()));
     if recorded.matches_fingerprint(verdict) {

@@ -1,52 +1,29 @@
-//! The corpus, which is the directory in which campaigns save their failures and progress, and the `corpus` command,
-//! which shows, prunes and merges corpora.
+//! The `corpus` command, which shows, prunes and merges [corpora](crate::campaign::corpus).
 //!
-//! `list` and `show` change nothing, so they can run while a campaign does. Corpora of earlier releases must stay
-//! readable, so the JSON keys, file names and hashes in these modules must not change.
-//!
-//! | module | contents |
-//! |---|---|
-//! | `directory` | the layout of a corpus, its lock, and the start and end of campaigns |
-//! | `header` | the description of a campaign, which decides whether it can be resumed |
-//! | `shard_state` | the seeds that one shard of a campaign finished, and their totals |
-//! | `failure` | the files of one saved failure |
-//! | `placement` | decides whether and where to save a failing run, and saves it |
-//! | `status` | classifies failures as new, ongoing, known, rare or resolved |
-//! | `sightings` | counts how often campaigns saw the cause of a failure |
-//! | `reader` | reads files that may be damaged |
-//! | `prune`, `merge` | the subcommands that change a corpus |
+//! `list` and `show` change nothing, so they can run while a campaign does.
 
-pub mod directory;
-pub mod failure;
-pub mod header;
 mod merge;
-mod missing_shards;
-pub mod placement;
 mod prune;
-pub mod reader;
-pub mod shard_state;
-mod sightings;
-pub mod status;
 
 use std::path::{Path, PathBuf};
 
 use comfy_table::{CellAlignment, Table, presets};
 use serde_json::json;
 
-use self::{
-    directory::Corpus,
-    failure::{ORIGINAL_PLAN_FILE, SHRUNK_PLAN_FILE, TEXT_REPORT_FILE},
-    reader::Reader,
-    status::{ClassifiedFailure, Overview},
-};
 use crate::{
     any::{AnySystem, Systems},
-    cli::{
-        called, exit,
-        input::Refused,
-        output::{self, counted},
-        tested::TestedSystem,
+    called,
+    campaign::corpus::{
+        directory::Corpus,
+        failure::{ORIGINAL_PLAN_FILE, SHRUNK_PLAN_FILE, TEXT_REPORT_FILE},
+        missing_shards,
+        reader::Reader,
+        status::{ClassifiedFailure, Overview},
     },
+    cli::{output, tested::TestedSystem},
+    error::Refused,
+    exit,
+    text::{self, counted},
 };
 
 /// The corpus directory of a command that names neither `--corpus` nor a system file.
@@ -74,14 +51,6 @@ pub fn detect_system(systems: Systems, dir: &Path) -> Option<&'static AnySystem>
     }
     let failures = corpus.failures(&mut reader).ok()?;
     failures.iter().find_map(|failure| Some(failure.smallest_plan()?.system))
-}
-
-/// Returns the 64-bit FNV-1a hash of a text. Corpora store these hashes in directory names and campaign identities, so
-/// the function must never change.
-pub fn stable_hash(text: &str) -> u64 {
-    const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
-    const PRIME: u64 = 0x0000_0100_0000_01b3;
-    text.bytes().fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
 }
 
 /// Arguments of `corpus`.
@@ -200,7 +169,7 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
     }
     for ClassifiedFailure { failure, .. } in &overview.failures {
         if let Some(cause) = failure.record.cause.as_ref().filter(|cause| !cause.is_empty()) {
-            output::print(&format!("{} needs {}\n", failure.name(), output::text::inline(&cause.join(", "))));
+            output::print(&format!("{} needs {}\n", failure.name(), text::inline(&cause.join(", "))));
         }
     }
     Ok(exit::PASSED)
@@ -342,6 +311,6 @@ pub fn into_usage_error(error: anyhow::Error) -> anyhow::Error {
 /// Prints a note for each damaged or unusable corpus file that `reader` came across.
 fn print_notes(reader: &Reader) {
     for note in &reader.notes {
-        output::print(&format!("note: {}\n", output::text::inline(note)));
+        output::print(&format!("note: {}\n", text::inline(note)));
     }
 }

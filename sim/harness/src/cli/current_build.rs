@@ -9,12 +9,11 @@ use std::path::PathBuf;
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
-        input::Refused,
         output::hint,
-        regression_plan::RegressionPlan,
-        regression_test::RegressionTest,
         tested::{Paths, TestedSystem},
     },
+    error::Refused,
+    questions::{regression_plan::RegressionPlan, regression_test::RegressionTest},
 };
 
 /// The arguments that name the present build.
@@ -45,7 +44,7 @@ impl CurrentBuildArgs {
     /// Adapts a saved plan to the current build: to the system file from `--system` if there is one, or else to the
     /// current images. In both cases, `--path` and `--upgrade-path` replace the plan's release directories.
     pub fn apply_to(&self, systems: Systems, plan: &AnyPlan) -> Result<RegressionPlan, Refused> {
-        let Some(file) = &self.system else { return RegressionPlan::with_current_images(plan, &self.paths) };
+        let Some(file) = &self.system else { return self.paths.regression_plan(plan) };
         let tested = TestedSystem::from_file(systems, Some(file))?;
         let paths = self.paths.with_defaults_from(plan, tested.setup());
         let tested = tested.with_paths(&paths)?;

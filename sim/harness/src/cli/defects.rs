@@ -13,7 +13,8 @@ mod processes;
 mod report;
 mod search;
 
-pub use search::{CONTROLS, Tried, with_other_details};
+pub use self::search::{CONTROLS, with_other_details};
+pub use crate::mutations::{Ended, Mutations, Tried};
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +25,11 @@ use self::{
 };
 use crate::{
     any::{AnySystem, Systems},
-    cli::{campaign::save, exit, input, output, overwrite::OutputKind, run::jobs, tested::TestedSystem, worker},
+    campaign::{overwrite::OutputKind, save},
+    cli::{input, output, run::jobs, tested::TestedSystem},
+    error::Refused,
+    exit,
+    pool::worker,
     system::System,
 };
 
@@ -95,47 +100,6 @@ pub struct Args {
     /// Gives the version of the results its name in the command `zoo`
     #[arg(skip)]
     is_zoo: bool,
-}
-
-/// The result of a command: its exit status, or the error that stopped it.
-pub type Ended = anyhow::Result<u8>;
-
-/// The options of `defects --mutations`, which plants small artificial bugs (mutations) in the system and checks
-/// whether random plans catch them.
-#[derive(Clone, Debug)]
-pub struct Mutations {
-    /// The number of mutations to try.
-    pub count: u32,
-    /// The seed that selects the mutations.
-    pub seed: u64,
-    /// The CPU seconds to spend searching for each mutation.
-    pub seconds: u64,
-    /// The number of processes that search in parallel.
-    pub jobs: usize,
-    /// Whether to print the results as JSON.
-    pub json: bool,
-    /// In a child process, selects the part of the mutations that it searches for. `None` in the main process.
-    pub part: Option<usize>,
-}
-
-impl Mutations {
-    /// Returns the command-line arguments that make another executable run the same search. They omit `part`.
-    pub fn arguments(&self) -> Vec<String> {
-        let options = [
-            ("--mutations", u64::from(self.count)),
-            ("--seed", self.seed),
-            ("--seconds", self.seconds),
-            ("--jobs", self.jobs as u64),
-        ];
-        let mut arguments = vec!["defects".to_owned()];
-        for (name, value) in options {
-            arguments.extend([name.to_owned(), value.to_string()]);
-        }
-        if self.json {
-            arguments.push("--json".to_owned());
-        }
-        arguments
-    }
 }
 
 /// Runs the `defects` command for the system `S` under its earlier name, `zoo`.
@@ -247,10 +211,10 @@ fn measure(system: &AnySystem, defects: &[String], args: &Args) -> (Results, Vec
 
 /// Reads the result file given to `--compare`, and checks that this build can repeat its searches. `selected` holds the
 /// values of `--defect`.
-fn read_results(file: &Path, system: &AnySystem, selected: &[String]) -> Result<Results, input::Refused> {
-    let invalid = |problem: String| input::Refused(format!("{}: {problem}", file.display()));
-    let text = std::fs::read_to_string(file)
-        .map_err(|error| input::Refused(format!("cannot read {}: {error}", file.display())))?;
+fn read_results(file: &Path, system: &AnySystem, selected: &[String]) -> Result<Results, Refused> {
+    let invalid = |problem: String| Refused(format!("{}: {problem}", file.display()));
+    let text =
+        std::fs::read_to_string(file).map_err(|error| Refused(format!("cannot read {}: {error}", file.display())))?;
     let results: Results = serde_json::from_str(&text)
         .map_err(|error| invalid(format!("this is not a result of the command `defects`: {error}")))?;
     results.check_compatible(system, selected).map_err(invalid)?;

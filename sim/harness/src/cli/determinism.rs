@@ -18,20 +18,21 @@ use std::{
 
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
+    cache::BYPASS,
     cli::{
-        cache,
-        campaign::pool::Pool,
-        exit, input,
-        output::{self, progress, text::inline},
+        input,
+        output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
         tested::{Paths, TestedSystem},
-        worker::Job,
     },
+    exit,
     plan::written::WrittenBytes,
+    pool::{Pool, worker::Job},
     result::RunResult,
     run::RunOptions,
     scenario::GenerateOptions,
+    text::inline,
     verdict::Class,
 };
 
@@ -75,7 +76,7 @@ impl Args {
     /// Returns the worker pool for running the plans once. Only the first of the two passes over the plans sets
     /// `uses_cache`.
     fn pool(&self, system: &'static AnySystem, uses_cache: bool) -> Pool {
-        let variable = if uses_cache { None } else { Some(cache::BYPASS) };
+        let variable = if uses_cache { None } else { Some(BYPASS) };
         Pool { leak_entropy: self.leak_entropy, extra_env: variable, ..self.pool.pool(system) }
     }
 }

@@ -8,21 +8,19 @@ use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
 
 use crate::{
     any::{AnyPlan, Systems},
+    campaign::{overwrite::OutputKind, save},
     cli::{
-        campaign::{blame, interrupt, pool::Pool},
-        exit, input,
-        output::{
-            self, progress,
-            text::{continued, inline},
-        },
-        overwrite::OutputKind,
-        report::{self, comparison_runs},
+        input,
+        output::{self, progress},
         run::PoolArgs,
-        worker::Job,
     },
+    exit,
+    pool::{Pool, interrupt, worker::Job},
+    questions::{blame, comparison_runs},
     report::{RunHistory, page::Share},
     result::RunResult,
     run::{Redraw, RunOptions},
+    text::{continued, inline},
 };
 
 /// The maximum number of points in simulated time at which `explain` branches off reruns with different random numbers.
@@ -91,7 +89,7 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
     ));
     comparisons.curve = curve;
     let blame = blame::run_without_faults(&pool, &plan, &result.verdict, blame::NO_DISABLED_CHECKS)?;
-    report::write_html(&out, file, &plan, &result, &history, &comparisons, blame.as_ref())?;
+    save::write_html(&out, file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("Page: {}\n", out.display()));
     Ok(exit::PASSED)
 }

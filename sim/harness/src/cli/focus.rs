@@ -5,13 +5,13 @@ use std::sync::Arc;
 use crate::{
     GenerateOptions, Seed,
     any::{AnyPlan, AnyPlanner, PlanningResult},
-    cli::{
-        campaign::{known, pool::FinishedJob},
-        input::{self, Refused},
-        output::{any_failure, text::BAR},
-        tested::TestedSystem,
-    },
+    campaign::failure_text,
+    cli::{input, tested::TestedSystem},
+    error::Refused,
     event::wildcard,
+    known,
+    pool::FinishedJob,
+    text::BAR,
 };
 
 /// The number of random plans to generate when validating `--focus`. If none of them contains all the requested kinds
@@ -114,8 +114,8 @@ impl Until {
             return false;
         }
         let reports = [
-            any_failure::short_report(plan, &done.result, &done.stderr),
-            any_failure::full_report_with_control(plan, done),
+            failure_text::short_report(plan, &done.result, &done.stderr),
+            failure_text::full_report_with_control(plan, done),
         ];
         reports.iter().any(|report| wildcard::find(&unwrapped(text), &unwrapped(report)).is_some())
             && !known::accepts(known, plan, &done.result)

@@ -9,20 +9,16 @@
 //! | module | contents |
 //! |---|---|
 //! | `source` | provides the plan for each seed |
-//! | `shard` | divides the seeds among several processes |
 //! | `replays` | replays the failures of earlier campaigns |
 //! | `shrinking` | shrinks the failures of this campaign |
-//! | `cause` | finds the step kinds, crash points and choices that a shrunk failure needs |
 //! | `baseline` | detects kinds of events that became much rarer than in an earlier campaign |
 //! | `reporter` | prints progress and results, as text or JSON |
 //! | `cases` | turns the results into test cases for CI servers |
 
 mod baseline;
 mod cases;
-mod cause;
 mod replays;
 mod reporter;
-pub mod shard;
 mod shrinking;
 mod source;
 
@@ -38,40 +34,38 @@ use anyhow::Context;
 use self::{
     baseline::{Baseline, BaselineArgs},
     reporter::{FinalReport, Reporter},
-    shard::Shard,
     source::PlanSource,
 };
 use crate::{
     any::{AnyPlan, Search, Systems},
-    cli::{
-        campaign::{
-            blame,
-            coverage::{self, RunRecord, gaps},
-            diagnosis, exit_status, interrupt,
-            planned::PlanRunner,
-            pool::{FinishedJob, Pool},
-        },
+    campaign::{
         corpus::{
-            self,
             directory::{CampaignRequest, Corpus},
             header::Header,
-            into_usage_error,
             placement::{Novelty, SaveOutcome},
             reader::Reader,
             shard_state::{ShardState, ShardWriter},
             status::Overview,
         },
-        exit,
+        coverage::{self, RunRecord, gaps},
+        exit_status,
+        planned::PlanRunner,
+        shard::Shard,
+    },
+    cli::{
+        corpus::{self, into_usage_error},
         focus::{Focus, Until},
-        input::{self, Refused},
+        input,
         known::Known,
         output::server::{self, Server},
         run::PoolArgs,
         seeds::Seeds,
         tested::Paths,
-        worker::Job,
     },
-    obligations,
+    error::Refused,
+    exit, obligations,
+    pool::{FinishedJob, Pool, interrupt, worker::Job},
+    questions::{blame, diagnosis},
     run::RunOptions,
     verdict::Class,
 };

@@ -6,49 +6,18 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
-    cli::{called, campaign::save, output, seeds::Seeds, tested::TestedSystem},
+    called,
+    campaign::save,
+    cli::{output, seeds::Seeds, tested::TestedSystem},
     plan::{Place, Plan, PlanError, Remark, Vocabulary, decode_utf8, error::nearest, vocabulary},
     renamed::Renamed,
     scenario::{self, GenerateOptions, Scenario},
     system::System,
 };
-
-/// An error in the user's input, with the message to print. The program exits with status 2.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Refused(pub String);
-
-/// Checks that an output file can be written or created. `flag` is the option that named it, for the error message.
-pub fn out_file(flag: &str, path: &Path) -> Result<(), Refused> {
-    if path.is_dir() {
-        return Err(Refused(format!("{flag}: {} is a directory; name a file in it", path.display())));
-    }
-    if path.exists() {
-        return check_writable(flag, path);
-    }
-    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if !directory.is_dir() {
-        return Err(Refused(format!("{flag}: the directory {} does not exist; create it first", directory.display())));
-    }
-    check_writable(flag, directory)
-}
-
-/// Checks that an output directory can be written or created. `flag` is the option that named it, for the error
-/// message.
-pub fn out_folder(flag: &str, path: &Path) -> Result<(), Refused> {
-    let existing = path.ancestors().find(|directory| directory.exists()).unwrap_or(Path::new("."));
-    if !existing.is_dir() {
-        return Err(Refused(format!("{flag}: {} is not a directory; name another one", existing.display())));
-    }
-    check_writable(flag, existing)
-}
-
-/// Checks that this process may write to an existing file or directory. `flag` is the option that named it, for the
-/// error message.
-fn check_writable(flag: &str, path: &Path) -> Result<(), Refused> {
-    rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
-        .map_err(|error| Refused(format!("{flag}: cannot write to {}: {error}; name another path", path.display())))
-}
+pub use crate::{
+    campaign::overwrite::{out_file, out_folder},
+    error::Refused,
+};
 
 /// Whether two paths resolve to the same existing file or directory.
 pub fn is_same(one: &Path, other: &Path) -> bool {

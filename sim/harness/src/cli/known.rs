@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     any::{AnySystem, Systems},
-    cli::{
-        campaign::known::KnownEntry,
-        input::{self, Refused},
-    },
+    cli::input,
+    error::Refused,
+    known::KnownEntry,
     verdict::Class,
 };
 

@@ -6,14 +6,13 @@ use clap::builder::PossibleValuesParser;
 
 use crate::{
     any::{AnySystem, Systems},
-    cli::{
-        called, exit,
-        input::{self, Refused},
-        output,
-        tested::TestedSystem,
-    },
+    called,
+    cli::{input, output, tested::TestedSystem},
+    error::Refused,
     event::path_matches,
+    exit,
     registry::{Entry, SYSTEM_FILE_PLACEHOLDER},
+    text,
 };
 
 /// Arguments of `list`.
@@ -124,7 +123,7 @@ pub fn entries(system: &AnySystem, name: &str) -> Option<Vec<Entry>> {
 fn format_entry(entry: &Entry) -> String {
     // A list without examples may have thousands of rows, so each row gets only one line.
     if entry.line.is_empty() {
-        return format!("{}\t{}\n", output::text::inline(&entry.name), output::text::inline(&entry.doc));
+        return format!("{}\t{}\n", text::inline(&entry.name), text::inline(&entry.doc));
     }
     let mut text = format!("{}\n    {}\n", entry.name, entry.doc);
     for (key, value) in &entry.details {

@@ -6,15 +6,12 @@
 //! | `table` | the table of totals that `run` prints |
 //! | `brief` | the short form of the totals, and one line per failure |
 //! | `coverage` | the totals of a campaign |
-//! | `any_failure` | the text report of a failure |
-//! | `failure` | released wrappers around `any_failure` that take typed plans |
+//! | `failure` | the released text reports, which take typed plans |
 //! | `json` | runs and their evidence in `--json` |
-//! | `text` | escapes untrusted text for terminals and CI logs |
 //! | `terminal` | wraps sentences to the terminal |
 //! | `case` | a result as CI servers show it |
 //! | `server`, `junit`, `github` | JUnit files, and GitHub annotations |
 
-pub(crate) mod any_failure;
 pub(crate) mod brief;
 pub mod case;
 pub mod coverage;
@@ -26,9 +23,14 @@ pub mod progress;
 pub mod server;
 pub mod table;
 pub(crate) mod terminal;
-pub mod text;
 
 use std::io::Write;
+
+use crate::notices::{
+    Listener,
+    progress::{Indicator, Work},
+};
+pub use crate::text::{self, counted};
 
 /// The exit status after standard output's pipe was closed. It is what a shell reports for a program killed by SIGPIPE
 /// (13).
@@ -45,7 +47,7 @@ pub fn print(text: &str) {
             std::process::exit(PIPE_CLOSED);
         }
         let _ = writeln!(anstream::stderr(), "error: cannot write to standard output: {error}");
-        std::process::exit(i32::from(crate::cli::exit::VOID));
+        std::process::exit(i32::from(crate::exit::VOID));
     }
 }
 
@@ -66,7 +68,15 @@ pub(crate) fn print_guarded(lines: &str) {
     print(&text::guarded(lines));
 }
 
-/// Returns a count with its noun, such as `1 run` or `2 runs`.
-pub fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+/// Prints the notices of the code below the command line.
+pub(super) struct StandardError;
+
+impl Listener for StandardError {
+    fn note(&self, lines: &str) {
+        print_error(lines);
+    }
+
+    fn begin(&self, work: Work) -> Box<dyn Indicator> {
+        Box::new(progress::Shown::begin(work))
+    }
 }

@@ -3,11 +3,12 @@
 use crate::{
     any::Systems,
     cli::{
-        exit,
         focus::Focus,
         input, output,
         tested::{Paths, TestedSystem},
     },
+    error::Refused,
+    exit,
     scenario::GenerateOptions,
 };
 
@@ -42,14 +43,14 @@ pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let (tested, scenarios) = TestedSystem::from_arguments(systems, &names, &args.paths)?;
     let tested = tested.with_focus(&args.focus, &scenarios)?;
     if scenarios.len() > 1 {
-        return Err(input::Refused("a plan has one scenario; name only that".to_owned()).into());
+        return Err(Refused("a plan has one scenario; name only that".to_owned()).into());
     }
 
     // clap requires `--failed-recording` if there is no seed.
     let Some(seed) = args.seed else {
         let Some(plan) = tested.setup().and_then(|setup| tested.system.backend.failed_recording(setup)) else {
             let problem = "no recording run has a new failure; use --seed for the plan of a seed";
-            return Err(input::Refused(problem.to_owned()).into());
+            return Err(Refused(problem.to_owned()).into());
         };
         output::print(&plan.to_string());
         return Ok(exit::PASSED);

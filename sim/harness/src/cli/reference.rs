@@ -11,10 +11,10 @@ use clap::{Arg, Command};
 use crate::{
     any::{AnySystem, Systems},
     cli::{
-        exit,
         help::{DEVELOPER_COMMANDS, DEVELOPER_OPTIONS},
         list, output,
     },
+    exit,
     registry::Entry,
 };
 

@@ -30,26 +30,23 @@ pub use self::filter::LogFilter;
 use self::{print::ReplayedRun, seeds::SeedRuns};
 use crate::{
     any::{AnyPlan, AnySystem, Search, Systems},
+    campaign::{exit_status::Assessment, overwrite::OutputKind},
     cli::{
-        campaign::{
-            self,
-            exit_status::Assessment,
-            interrupt, known,
-            pool::{FinishedJob, Pool},
-        },
         current_build::CurrentBuildArgs,
-        exit, input,
-        output::{self, progress, text::inline},
-        overwrite::OutputKind,
-        regression_plan::RegressionPlan,
-        regression_test::RegressionTest,
+        input,
+        output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
-        worker::Job,
     },
+    error::Refused,
+    exit, known,
     plan::Nanos,
+    pool::{FinishedJob, Pool, interrupt, worker::Job},
+    questions::{blame, diagnosis, regression_plan::RegressionPlan, regression_test::RegressionTest},
     run::RunOptions,
+    text::inline,
     verdict::Class,
+    version,
 };
 
 /// The text below the options in `replay --help`, which lists the exit statuses of each mode.
@@ -220,7 +217,7 @@ fn regression_tests(
     systems: Systems,
     saved: &[AnyPlan],
     regressions: &[RegressionPlan],
-) -> Result<Vec<Option<RegressionTest>>, input::Refused> {
+) -> Result<Vec<Option<RegressionTest>>, Refused> {
     let test = |(plan, regression): (&AnyPlan, &RegressionPlan)| {
         let has_failure = plan.recorded.as_ref().is_some_and(|recorded| recorded.class.is_violation());
         let has_test = has_failure && plan.system.needs_system_file && !args.is_for_one_run();
@@ -301,7 +298,7 @@ fn run_once(
     };
     let (pool, results) = run_plans(args, system, &plans)?;
 
-    let build = LazyCell::new(campaign::build_id);
+    let build = LazyCell::new(version::build_id);
     // `worst` is the status of the plans that are compared with a recorded outcome, or that run with `--bisect`. The
     // statuses of the other plans are combined at the end, from `assessments`.
     let mut worst = exit::PASSED;
@@ -386,7 +383,9 @@ fn run_plans(
 
     // If the user watches the run, a failure is not rerun to confirm it, because that would print the same log again.
     let is_watched = args.log.is_some() || args.stop_at.is_some();
-    let log_filter = Some(&*Box::leak(Box::new(args.filter.clone())));
+    let filter = args.filter.clone();
+    let log_filter: Option<&(dyn Fn(&str) -> bool + Sync)> =
+        Some(Box::leak(Box::new(move |line: &str| filter.shows(line))));
     let pool = Pool { confirm_failures: !is_watched, ..args.pool.pool(system) }.with_directory_listing(&plans[0]);
     let mut pool = Pool { forward_stderr: is_watched, log_filter, collect_report: system.needs_system_file, ..pool };
     if args.stop_at.is_some() {
@@ -428,15 +427,15 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Fi
         // The run without faults never waits for a debugger, so it gets the ordinary timeout.
         let run_timeout = args.pool.pool(pool.system).run_timeout;
         let control_pool = Pool { log_filter: None, run_timeout, ..pool };
-        let without_checks = campaign::blame::NO_DISABLED_CHECKS;
+        let without_checks = blame::NO_DISABLED_CHECKS;
         if args.json || args.smallest_loss || args.log.is_some() || args.record.is_some() {
-            let run_control = || campaign::blame::run_without_faults(&control_pool, plan, verdict, without_checks);
+            let run_control = || blame::run_without_faults(&control_pool, plan, verdict, without_checks);
             done.blame = progress::during("running the plan without its faults", run_control)?;
         } else {
             // The bug that a regression test finds again was explained when its plan was saved.
             let is_old_bug = args.present && regression.is_reproduced_by(verdict);
             let search = if is_old_bug { Search::Guess } else { Search::Thorough };
-            campaign::diagnosis::diagnose(&control_pool, plan, done, without_checks, search)?;
+            diagnosis::diagnose(&control_pool, plan, done, without_checks, search)?;
         }
     }
     if args.timeline {
@@ -449,7 +448,7 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Fi
 }
 
 /// Rejects several plans or seeds in combination with an option that supports only one, such as `--record`.
-fn refuse_several_runs(args: &Args) -> Result<(), input::Refused> {
+fn refuse_several_runs(args: &Args) -> Result<(), Refused> {
     let several_files = args.files.len() > 1;
     let several_seeds = args.seeds.is_some_and(|seeds| seeds.count() > 1);
     let refusals = [
@@ -463,14 +462,14 @@ fn refuse_several_runs(args: &Args) -> Result<(), input::Refused> {
         ),
     ];
     match refusals.iter().find(|(applies, _)| *applies) {
-        Some((_, reason)) => Err(input::Refused((*reason).to_owned())),
+        Some((_, reason)) => Err(Refused((*reason).to_owned())),
         None => Ok(()),
     }
 }
 
 /// Rejects an `--only` name that matches no machine in any of the plans, because it would filter out everything. Two
 /// names are always accepted: `operator`, the machine that runs admin commands, and `plan`.
-fn refuse_unknown_machines(names: &[String], plans: &[RegressionPlan]) -> Result<(), input::Refused> {
+fn refuse_unknown_machines(names: &[String], plans: &[RegressionPlan]) -> Result<(), Refused> {
     let machines = plans.iter().flat_map(|regression| &regression.plan.body.endpoints).map(String::as_str);
     let known: Vec<&str> = machines.chain(["operator", "plan"]).collect();
     match names.iter().find(|name| !known.iter().any(|machine| filter::matches_machine(machine, name))) {

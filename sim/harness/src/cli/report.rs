@@ -1,30 +1,17 @@
 //! The `report` command: writes an HTML report that explains the run of a plan, or one that summarizes a corpus.
-//!
-//! | module | contents |
-//! |---|---|
-//! | `corpus` | the HTML report of a corpus |
-//! | `comparison_runs` | variations of a failing run, which show the parts of its plan that matter |
 
-pub mod comparison_runs;
 mod corpus;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::{
-    any::{AnyPlan, Systems},
-    cli::{
-        campaign::{self, blame, interrupt, save},
-        exit, input,
-        output::{self, any_failure, text},
-        overwrite::OutputKind,
-        run::PoolArgs,
-    },
-    report::{
-        RunHistory,
-        blame::Blame,
-        page::{AnyPage, Others},
-    },
-    result::RunResult,
+    any::Systems,
+    campaign::{overwrite::OutputKind, save},
+    cli::{input, output, run::PoolArgs},
+    exit,
+    pool::interrupt,
+    questions::{blame, comparison_runs},
+    text,
 };
 
 /// The text below the options in `report --help`, which lists the exit statuses.
@@ -76,24 +63,7 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    write_html(&out, file, &plan, &result, &history, &comparisons, blame.as_ref())?;
+    save::write_html(&out, file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("{}\nPage: {}\n", text::continued(&plan.system.sentence(&result), ""), out.display()));
     Ok(exit::PASSED)
-}
-
-/// Renders the HTML report of one run, and writes it to `out`. `plan_file` is the path of the saved plan, for the
-/// commands that the report suggests. `others` holds the runs of variations of the plan, and `blame` the result of its
-/// run without faults.
-pub fn write_html(
-    out: &Path,
-    plan_file: &Path,
-    plan: &AnyPlan,
-    result: &RunResult,
-    history: &RunHistory,
-    others: &Others,
-    blame: Option<&Blame>,
-) -> anyhow::Result<()> {
-    let commands = any_failure::replay_and_shrink_commands(plan.system, plan_file);
-    let page = AnyPage { plan, result, history, build: &campaign::build_id(), commands: &commands, others, blame };
-    save::write_atomically(out, &page.html())
 }

@@ -31,28 +31,30 @@ use self::{
 };
 use crate::{
     any::{AnySystem, PlanningResult, Systems},
+    campaign::{self, failure_text, overwrite, planned::PlanRunner, save},
     cli::{
-        campaign::{self, interrupt, planned::PlanRunner, pool::Pool, save},
-        exit,
         focus::{Focus, Until},
         input,
         known::Known,
         output::{
-            self, any_failure,
+            self,
             case::Case,
-            counted, json, progress,
+            json, progress,
             server::{self, Server},
-            text,
         },
         seeds::Seeds,
         test::{EARLY_LINES_MAX, Experiments},
         tested::{Paths, TestedSystem},
-        worker::Job,
     },
+    error::Refused,
+    exit, known,
     plan::Nanos,
+    pool::{Pool, interrupt, worker::Job},
     run::RunOptions,
     scenario::GenerateOptions,
+    text::{self, counted},
     verdict::Class,
+    version,
 };
 
 /// `run` picks its first job among this many. It prefers a job whose plan needs no slow recording run (a preliminary
@@ -127,28 +129,10 @@ pub struct PoolArgs {
 }
 
 impl PoolArgs {
-    /// Returns the arguments for a single worker, with the system's default timeout unless one is given.
-    pub(super) fn one_worker(run_timeout: Option<Nanos>) -> Self {
-        Self { jobs: Some(1), run_timeout }
-    }
-
     /// Returns the settings of a worker pool for `system`, with `--jobs` and `--run-timeout` applied. The pool runs
     /// each plan once, even if it fails.
     pub fn pool(&self, system: &'static AnySystem) -> Pool {
-        Pool {
-            system,
-            workers: jobs(self.jobs),
-            run_timeout: self.run_timeout.map_or(system.run_timeout, Nanos::duration),
-            confirm_failures: false,
-            spot_check_one_in: 0,
-            forward_stderr: false,
-            leak_entropy: false,
-            collect_report: false,
-            other_executable: None,
-            log_filter: None,
-            deadline: None,
-            extra_env: None,
-        }
+        Pool::new(system, jobs(self.jobs), self.run_timeout)
     }
 
     /// Returns the settings of a worker pool that reruns each failure in a fresh process, to check that it reproduces.
@@ -266,7 +250,7 @@ impl<'a> Jobs<'a> {
         let seeds = args.seed.map_or(args.seeds, |seed| Seeds { first: seed, last: seed });
 
         let server = args.server.server()?;
-        input::out_folder("--out", &args.out)?;
+        overwrite::out_folder("--out", &args.out)?;
         if let Some(setup) = tested.setup() {
             system.backend.prepare_output_directory(setup, &args.out)?;
         }
@@ -345,7 +329,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
     let total = jobs.total();
     let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
     let bar = progress::bar(total);
-    let build = LazyCell::new(campaign::build_id);
+    let build = LazyCell::new(version::build_id);
     let pool = Pool { collect_report: true, ..args.pool.confirming_pool(system) };
     let pool = tested.setup().map_or(pool, |setup| pool.with_directory_listing(setup));
     let is_test = matches!(jobs.kind, RunKind::StandaloneTest(_));
@@ -355,7 +339,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
         generate_plan: &|number| jobs.plan(number),
         will_keep: &|plan, done| {
             let is_long_suite = is_test && cases::is_long_suite(&done.result);
-            !is_long_suite && !campaign::known::accepts(&plan.body.known_failures, plan, &done.result)
+            !is_long_suite && !known::accepts(&plan.body.known_failures, plan, &done.result)
         },
         stop_if_setup_fails: system.needs_system_file,
     };
@@ -376,7 +360,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
         results.tally.add(&plan, &done.result);
         bar.inc(1);
         if number == first && system.needs_system_file && results.failures.is_empty() {
-            bar.set_message(format!("{}: {}", plan.title(), any_failure::class_label(class)));
+            bar.set_message(format!("{}: {}", plan.title(), failure_text::class_label(class)));
         }
         results.test_cases.add(&done.result);
         results.system_calls += done.result.stats.steps;
@@ -443,7 +427,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
 /// Writes an HTML report for the first run of each known failure. That takes a second run, which the others skip.
 fn add_pages_of_known_failures(runner: &PlanRunner<'_>, results: &mut Results, out: &Path) -> std::io::Result<()> {
     let mut fingerprints = BTreeSet::new();
-    let build = LazyCell::new(campaign::build_id);
+    let build = LazyCell::new(version::build_id);
     for FailedRun { plan, done, files, .. } in results.failures.values_mut().filter(|run| run.is_known()) {
         if done.is_second_run_skipped && fingerprints.insert(done.result.verdict.fingerprint.clone()) {
             let job = Job { options: runner.options.clone(), ..Job::new(done.number, plan) };
@@ -480,7 +464,7 @@ fn choose_scenarios(
     tested: &TestedSystem,
     mut names: Vec<&'static str>,
     defects: &[String],
-) -> Result<Vec<&'static str>, input::Refused> {
+) -> Result<Vec<&'static str>, Refused> {
     let system = tested.system;
     // With `--focus`, focused random plans replace the scenarios that the system file's `[admin.NAME]` sections define.
     if names.is_empty() && !tested.focus().is_empty() {
@@ -492,7 +476,7 @@ fn choose_scenarios(
     }
     if names.is_empty() {
         for defect in defects {
-            let refused = || input::Refused(format!("no scenario re-enacts the defect `{defect}`; name a scenario"));
+            let refused = || Refused(format!("no scenario re-enacts the defect `{defect}`; name a scenario"));
             let (scenario, _) = system.scenario_for_defect(defect).ok_or_else(refused)?;
             names.push(scenario);
         }

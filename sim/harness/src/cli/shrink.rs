@@ -4,34 +4,32 @@
 //! the first in the search's order wins. The result therefore does not depend on the number of workers, unless time
 //! runs out. The command writes every improvement immediately, so an interrupted search keeps its best plan.
 
-mod failure_rate;
-mod shrinker;
-
 use std::{
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
-pub use self::shrinker::Shrinker;
 use crate::{
-    any::{AnyPlan, AnySystem, Depth, Search, StrongerPlan, Systems},
+    any::{AnySystem, Depth, Search, Systems},
+    called,
+    campaign::{failure_text, overwrite::OutputKind, save},
     cli::{
-        called,
-        campaign::{
-            self, interrupt, known,
-            pool::{self, FinishedJob, Pool},
-            save,
-        },
-        exit, input,
-        output::{self, any_failure, counted, progress, text},
-        overwrite::OutputKind,
-        regression_test::measure,
-        report,
+        input,
+        output::{self, progress},
         run::PoolArgs,
     },
-    plan::{Nanos, measured::MeasuredTest, to_toml_comment},
-    report::{RunHistory, blame::Blame, cause},
+    error::Refused,
+    exit, known,
+    plan::Nanos,
+    pool::{self, Pool, interrupt},
+    questions::{
+        comparison_runs, diagnosis, explanation,
+        regression_test::measure,
+        shrinker::{INTERRUPTED_CHECK, Shrinker},
+        shrunk::ShrunkPlan,
+    },
     result::RunResult,
+    text::{self, counted},
     verdict::Class,
 };
 
@@ -52,9 +50,6 @@ const EXTRAS_TIME_DIVISOR: u32 = 6;
 
 /// The share of its remaining time that `shrink` keeps for the regression test, unless removing steps needs it.
 const MEASURING_TIME_SHARE: f64 = 0.4;
-
-/// The checker name in the placeholder verdict of a run that an interruption or the end of the budget stopped.
-const INTERRUPTED_CHECK: &str = "interrupted";
 
 /// The `Accept:` line after an unfinished search, whose remaining steps need not be the failure's cause.
 const UNFINISHED_ADVICE: &str = "Accept:    shrink the smaller plan to the end to get an entry for `known`\n";
@@ -121,8 +116,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let unshrunk = measure::unshrunk_variants(&plan, &first, uncut.as_ref());
     // A cut drops the plan's triggers, which a hand-written plan must keep.
     let may_cut = uncut.is_none() && first.triggers.is_empty();
-    let cut =
-        if may_cut { campaign::diagnosis::confirmed_cut(&shrinker.candidate_pool(), &plan, &first)? } else { None };
+    let cut = if may_cut { diagnosis::confirmed_cut(&shrinker.candidate_pool(), &plan, &first)? } else { None };
     let first_symptom = first.verdict.fingerprint.clone();
     let mut shrunk = match cut {
         Some(cut) => shrinker.search(&cut.plan, cut.result, save)?,
@@ -140,24 +134,25 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     // The plan and its test are complete, so the rest must not use up a large budget.
     let extras_budget = args.budget.duration() / if plan.system.needs_system_file { EXTRAS_TIME_DIVISOR } else { 1 };
     let extras_deadline = deadline.min(Instant::now() + extras_budget.max(REPORT_TIME_MIN));
-    let experiments = any_failure::experiments(&shrunk.plan, &shrunk.result, Depth::Until(extras_deadline));
+    let experiments = explanation::experiments(&shrunk.plan, &shrunk.result, Depth::Until(extras_deadline));
     if let Some(story) = &mut shrunk.result.story {
         story.experiments.extend_from_slice(&experiments);
         save(&shrunk)?;
     }
-    let page = progress::during("writing the HTML report", || shrunk.write_page(&shrinker.pool, &out, extras_budget))?;
+    let page =
+        progress::during("writing the HTML report", || write_page(&shrunk, &shrinker.pool, &out, extras_budget))?;
 
     let ShrunkPlan { plan: smallest, result, .. } = &shrunk;
     let progress = progress_line(&shrunk, plan.body.steps.len());
     let mut explanation =
-        any_failure::confirmed_cause_lines(result) + &any_failure::format_explanation(smallest, result, &experiments);
+        failure_text::confirmed_cause_lines(result) + &failure_text::format_explanation(smallest, result, &experiments);
     if result.verdict.fingerprint != first_symptom {
         explanation +=
             &format!("  in the original plan, this cause has another symptom: {}\n", text::inline(&first_symptom));
     }
     output::print_guarded(&format!(
         "{smallest}\n{}. {}\n{explanation}{progress}\n{rate}Reproduce: {} replay {}\n{page}",
-        any_failure::outcome_label(result.verdict.class, &result.verdict.check),
+        failure_text::outcome_label(result.verdict.class, &result.verdict.check),
         text::continued(&plan.system.sentence(result), ""),
         plan.system.command,
         called::word(&out)
@@ -174,8 +169,8 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
 }
 
 /// Checks that the smaller plan and its HTML report replace neither the `inputs`, each other nor an unrelated file.
-fn check_destination(inputs: &[PathBuf], out: &Path) -> Result<(), input::Refused> {
-    let refused = |problem: &str| input::Refused(format!("--out: {} {problem}; name another file", out.display()));
+fn check_destination(inputs: &[PathBuf], out: &Path) -> Result<(), Refused> {
+    let refused = |problem: &str| Refused(format!("--out: {} {problem}; name another file", out.display()));
     OutputKind::Plan.check_destination("--out", out)?;
     if inputs.iter().any(|file| input::is_same(file, out)) {
         return Err(refused("is the plan to shrink"));
@@ -219,106 +214,33 @@ fn why_not_shrinkable(system: &AnySystem, result: &RunResult) -> String {
             text::continued(&verdict.detail, "")
         ),
         Class::Harness => {
-            format!("The run has no verdict, so the plan cannot be shrunk.\n{}", any_failure::message(system, result))
+            format!("The run has no verdict, so the plan cannot be shrunk.\n{}", failure_text::message(system, result))
         }
         _ => "Only a plan that fails can be shrunk.\n".to_owned(),
     }
 }
 
-/// The smallest failing plan that shrinking has found so far, with its result.
-pub struct ShrunkPlan {
-    /// The plan, without `[recorded]`.
-    pub plan: AnyPlan,
-    /// The result of the plan's run.
-    pub result: RunResult,
-    /// The data for the plan's HTML report. It is set only after the final plan was verified in a fresh process.
-    pub history: Option<Box<RunHistory>>,
-    /// The number of candidate plans that the search tried.
-    pub attempts: u64,
-    /// Whether the search tried every simplification, rather than being interrupted or running out of time.
-    pub is_done: bool,
-    /// The result of running the plan without faults, once it is diagnosed.
-    blame: Option<Blame>,
-    /// The regression test, once it is measured.
-    test: Option<MeasuredTest>,
-}
+/// Writes the HTML report beside the shrunk plan's file, and returns the "Report:" line that names it. `budget` is
+/// the time limit that shrinking had. Returns an empty string, and writes nothing, if the plan was not verified in
+/// a fresh process.
+pub(super) fn write_page(
+    shrunk: &ShrunkPlan,
+    pool: &Pool,
+    plan_file: &Path,
+    budget: Duration,
+) -> anyhow::Result<String> {
+    // A device such as `/dev/stdout` has no directory of its own for the report.
+    let Some(history) = shrunk.history.as_ref().filter(|_| plan_file.is_file()) else { return Ok(String::new()) };
+    let deadline = Instant::now() + REPORT_TIME_MIN.max(budget / 2);
+    let deadline = pool.deadline.map_or(deadline, |pool_deadline| deadline.min(pool_deadline));
+    let comparisons = comparison_runs::run_all(pool, &shrunk.plan, &shrunk.result, history, Some(deadline))?;
+    let timeout_note = if Instant::now() < deadline {
+        ""
+    } else {
+        "\n           The time ran out before the page had all runs that show what matters. `report` adds them."
+    };
 
-impl ShrunkPlan {
-    /// Chooses and measures the regression test until the pool's deadline. Returns a line with the result, or an empty
-    /// string if this plan needs no such test.
-    pub fn measure(&mut self, pool: Pool, unshrunk: Vec<StrongerPlan>) -> std::io::Result<String> {
-        if !measure::applies_to(&self.plan) || interrupt::happened() {
-            return Ok(String::new());
-        }
-        self.test = measure::measure(pool, &self.plan_as_saved(), &self.result, unshrunk, measure::MEASURED_SEEDS_MAX)?;
-        Ok(measure::summary_line(self.test.as_ref()))
-    }
-
-    fn plan_as_saved(&self) -> AnyPlan {
-        self.plan.system.backend.plan_as_run(&self.plan, &self.result)
-    }
-
-    /// Runs the experiments that name the guilty step, for the plan's comment and its HTML report.
-    pub fn diagnose(&mut self, pool: &Pool, search: Search) -> std::io::Result<()> {
-        let mut done = FinishedJob::new(0, self.result.clone(), String::new());
-        campaign::diagnosis::diagnose(pool, &self.plan, &mut done, campaign::blame::NO_DISABLED_CHECKS, search)?;
-        self.result = done.result;
-        self.blame = done.blame;
-        Ok(())
-    }
-
-    /// Writes the HTML report beside the shrunk plan's file, and returns the "Report:" line that names it. `budget` is
-    /// the time limit that shrinking had. Returns an empty string, and writes nothing, if the plan was not verified in
-    /// a fresh process.
-    pub fn write_page(&self, pool: &Pool, plan_file: &Path, budget: Duration) -> anyhow::Result<String> {
-        // A device such as `/dev/stdout` has no directory of its own for the report.
-        let Some(history) = self.history.as_ref().filter(|_| plan_file.is_file()) else { return Ok(String::new()) };
-        let deadline = Instant::now() + REPORT_TIME_MIN.max(budget / 2);
-        let deadline = pool.deadline.map_or(deadline, |pool_deadline| deadline.min(pool_deadline));
-        let comparisons = report::comparison_runs::run_all(pool, &self.plan, &self.result, history, Some(deadline))?;
-        let timeout_note = if Instant::now() < deadline {
-            ""
-        } else {
-            "\n           The time ran out before the page had all runs that show what matters. `report` adds them."
-        };
-
-        let page = plan_file.with_extension("html");
-        report::write_html(&page, plan_file, &self.plan, &self.result, history, &comparisons, self.blame.as_ref())?;
-        Ok(format!("Report:    {}{timeout_note}\n", page.display()))
-    }
-
-    /// Returns the contents of the shrunk plan's file: a comment that describes the failure, the plan, and the recorded
-    /// outcome.
-    pub fn file_text(&self) -> String {
-        let mut plan = self.plan.to_saved_text(&self.result, &campaign::build_id());
-        if let Some(test) = &self.test {
-            self.plan_as_saved().write_test(test, &mut plan);
-        }
-        format!("{}\n{plan}", to_toml_comment(&self.description()))
-    }
-
-    /// Returns the text of the comment at the top of a shrunk plan: the checker and its property, the violation, the
-    /// enabled defects, and the timeline.
-    ///
-    /// The plan reader recognizes a shrunk plan by this first line, `CLASS: CHECKER`.
-    fn description(&self) -> String {
-        let verdict = &self.result.verdict;
-        let mut text = format!("{}: {}\n", verdict.class, verdict.check);
-        if let Some(spec) = self.plan.system.checker(&verdict.check) {
-            text.push_str(&format!("property: {} ({})\n", spec.property, spec.source));
-        }
-        text.push_str(&format!("{}\n", verdict.detail));
-        for defect in &self.plan.system.defects {
-            if self.plan.defects.iter().any(|id| id == defect.id()) {
-                text.push_str(&format!("defect {}: {}\n", defect.id(), defect.doc().trim()));
-            }
-        }
-        if self.result.guilty_step().is_some() {
-            text.push_str(&format!("\n{}\n", cause::lines(&self.result).join("\n")));
-        }
-        if !self.result.timeline.is_empty() {
-            text.push_str(&format!("\nTimeline since the first step:\n{}\n", self.result.timeline.join("\n")));
-        }
-        text
-    }
+    let page = plan_file.with_extension("html");
+    save::write_html(&page, plan_file, &shrunk.plan, &shrunk.result, history, &comparisons, shrunk.blame.as_ref())?;
+    Ok(format!("Report:    {}{timeout_note}\n", page.display()))
 }

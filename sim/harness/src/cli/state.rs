@@ -8,7 +8,7 @@ use std::{
 use disks::{Disk, Image};
 use serde::de::DeserializeOwned;
 
-use crate::cli::input::Refused;
+use crate::error::Refused;
 
 /// Reads a `.state` file, the JSON snapshot that a failed run saved.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Refused> {

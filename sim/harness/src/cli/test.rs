@@ -10,21 +10,23 @@ use std::{path::PathBuf, time::Duration};
 
 pub(super) use self::experiments::EARLY_LINES_MAX;
 #[doc(hidden)]
-pub use self::experiments::{Baseline, CaseFailure, CaseStudy, Cause, Diagnosis, Experiments, Finding, RACE_DELAY_MAX};
+pub use self::experiments::{Baseline, CaseFailure, CaseStudy, Experiments, Finding};
 use crate::{
     any::{AnyPlan, AnySystem},
+    campaign::overwrite,
+    cases::cause::{Cause, Diagnosis},
     cli::{
-        campaign::interrupt,
-        input,
-        output::{counted, server, text::inline},
+        output::server,
         run::{self, Jobs, PoolArgs, RunKind},
         seeds::Seeds,
         tested::{Paths, TestedSystem},
     },
     plan::Plan,
+    pool::interrupt,
     result::RunResult,
     run::Outcome,
     system::System,
+    text::{counted, inline},
 };
 
 /// The maximum number of failing seeds that a test's summary lists.
@@ -75,7 +77,7 @@ impl Args {
     #[doc(hidden)]
     pub fn prepare(&self, system: &'static AnySystem) -> anyhow::Result<Duration> {
         self.server.server()?;
-        input::out_folder("--out", &self.out)?;
+        overwrite::out_folder("--out", &self.out)?;
         interrupt::listen()?;
         Ok(self.pool.pool(system).run_timeout)
     }

@@ -9,13 +9,15 @@ use crate::{
     any::{AnyPlan, AnyPlanner, AnySystem, PlanningResult, Systems},
     cli::{
         focus::{self, Focus},
-        input::{self, Refused},
+        input,
         known::Known,
-        output::text::continued,
         seeds::Seeds,
     },
+    error::Refused,
+    questions::regression_plan::RegressionPlan,
     scenario::GenerateOptions,
     system::{KnownEntry, PlansFor, Setup},
+    text::continued,
 };
 
 /// The directories with the releases to test.
@@ -31,12 +33,9 @@ pub struct Paths {
 }
 
 impl Paths {
-    /// Returns a copy of a saved plan that uses the current container images, and these release directories.
-    pub(crate) fn renew(&self, plan: &AnyPlan) -> Result<AnyPlan, Refused> {
-        plan.system
-            .typed
-            .with_current_releases(plan, self.path.as_deref(), self.upgrade_path.as_deref())
-            .map_err(Refused)
+    /// Prepares a saved plan to run with the current images, and with these directories.
+    pub(crate) fn regression_plan(&self, plan: &AnyPlan) -> Result<RegressionPlan, Refused> {
+        RegressionPlan::with_current_images(plan, self.path.as_deref(), self.upgrade_path.as_deref())
     }
 
     /// Returns these release directories, with any that the command line omits taken from the saved `plan`. Without
@@ -90,7 +89,7 @@ pub struct TestedSystem {
 impl TestedSystem {
     /// Selects a system that has no system file, such as the built-in store.
     pub fn without_file(system: &'static AnySystem) -> Self {
-        let planner = super::aimed_plans::planner(system);
+        let planner = crate::campaign::aimed_plans::planner(system);
         Self { system, setup: None, file_scenarios: Vec::new(), planner, focus: Vec::new(), known: Vec::new() }
     }
 

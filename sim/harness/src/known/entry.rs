@@ -9,7 +9,7 @@ use super::{
     CAUSE_SEPARATOR, fault, format_entry,
     pattern::{Match, Pattern, Rules},
 };
-use crate::{cli::output::text::inline, verdict::Class};
+use crate::{text::inline, verdict::Class};
 
 /// In a corpus, this prefix marks a `known` entry that also matches by the looser rules of release 0.5.0.
 const OLD_RULES_PREFIX: &str = "**";

@@ -5,7 +5,7 @@
 
 use events::wildcard;
 
-use crate::cli::output::text::inline;
+use crate::text::inline;
 
 /// Starts a part of a cause that a control run must confirm.
 const PREFIX: &str = "caused by ";

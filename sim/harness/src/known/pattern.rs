@@ -6,7 +6,7 @@
 
 use events::wildcard;
 
-use crate::{cases, cli::output::text::inline};
+use crate::{cases, text::inline};
 
 /// A pattern that ends with one of these characters is a deliberate prefix of a test case's name.
 const PREFIX_ENDS: [char; 7] = ['_', '-', '/', ':', '.', '[', ' '];

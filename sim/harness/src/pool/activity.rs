@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::is_worker;
+use crate::pool::worker::is_worker;
 
 /// Marks a line on a worker's standard output as a status message, so that the pool does not parse it as a reply.
 pub(crate) const PREFIX: &str = "activity: ";

@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-use super::{run::PoolArgs, worker::Job};
-use crate::{RunOptions, System, any::AnySystem, plan::Nanos, result::RunResult};
+use super::worker::Job;
+use crate::{RunOptions, System, any::AnySystem, plan::Nanos, pool::Pool, result::RunResult};
 
 /// Whether this process executes a command, and so can start workers. A test that calls the library cannot.
 static CAN_START_WORKERS: AtomicBool = AtomicBool::new(false);
 
-pub(super) fn allow_workers() {
+pub(crate) fn allow_workers() {
     CAN_START_WORKERS.store(true, Relaxed);
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn in_worker(
 ) -> RunResult {
     let mut result = RunResult::harness("worker", "the run was interrupted");
     let job = Job { number: 0, plan, options, limit: None };
-    let started = PoolArgs::one_worker(limit).pool(system).run(std::iter::once(job), |done| {
+    let started = Pool::new(system, 1, limit).run(std::iter::once(job), |done| {
         result = done.result;
         ControlFlow::Continue(())
     });
@@ -48,8 +48,8 @@ pub fn limit<S: System>() -> Duration {
 }
 
 /// Returns this command's `--run-timeout`.
-pub(super) fn requested_limit() -> Option<Nanos> {
-    requested_timeout(super::invocation::arguments().map(|argument| argument.to_string_lossy().into_owned()))
+pub(crate) fn requested_limit() -> Option<Nanos> {
+    requested_timeout(crate::invocation::arguments().map(|argument| argument.to_string_lossy().into_owned()))
 }
 
 /// Returns the value of `--run-timeout` in a command line that clap has accepted.

@@ -14,7 +14,7 @@ use signal_hook::{
     iterator::Signals,
 };
 
-use crate::cli::exit;
+use crate::exit;
 
 /// Signals that arrive within this time after the first do not force an exit. The `timeout` command signals both the
 /// process and its group, so one request to stop can arrive twice.

@@ -13,9 +13,9 @@ use std::{
 };
 
 use super::Pool;
-use crate::cli::{
-    invocation, output,
-    worker::{self, Job},
+use crate::{
+    invocation, notices,
+    pool::worker::{self, Job},
 };
 
 /// The pool keeps at least this much of the end of a worker's standard error for reports, and at most twice as much.
@@ -164,8 +164,8 @@ fn spawn_stderr_reader(pool: &Pool, stderr: ChildStderr, tail: Arc<Mutex<Vec<u8>
         while let Ok(1..) = pipe.by_ref().take(STDERR_TAIL_BYTES as u64).read_until(b'\n', &mut line) {
             append_to_tail(&tail, &line);
             let text = String::from_utf8_lossy(&line);
-            if is_forwarded && filter.is_none_or(|filter| filter.shows(&text)) {
-                output::print_error(&text);
+            if is_forwarded && filter.is_none_or(|shows| shows(&text)) {
+                notices::note(&text);
             }
             line.clear();
         }

@@ -5,8 +5,7 @@
 
 use std::io::Write as _;
 
-use super::is_worker;
-use crate::result::RunResult;
+use crate::{pool::worker::is_worker, result::RunResult};
 
 /// Marks a line on a worker's standard output as a provisional result.
 const PREFIX: &str = "provisional: ";

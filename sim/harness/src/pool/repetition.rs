@@ -1,7 +1,7 @@
 //! Compares two runs of the same job, and combines them into one result.
 
 use super::{FinishedJob, NOT_REPEATABLE, REAL_TIME_LIMIT_CHECKS, UNCONFIRMED_NOTE, is_failure};
-use crate::{cli::worker, result::RunResult, run::RUN_TIMEOUT, verdict::Class};
+use crate::{pool::worker, result::RunResult, run::RUN_TIMEOUT, verdict::Class};
 
 const RANDOM_ADDRESSES: &str = "\nthis host forbids turning off address randomisation, which some hashers of Rust nodes \
                                 depend on; in Docker, use `--security-opt seccomp=unconfined`";

@@ -25,7 +25,7 @@ pub use self::fork::OwnProcess;
 pub(super) use self::fork::{can_fix_addresses, with_fixed_addresses};
 use crate::{
     any::{AnyPlan, Systems},
-    cli::{exit, invocation},
+    exit, invocation,
     isolated::large_value_to_json,
     result::RunResult,
     run::RunOptions,
@@ -83,36 +83,10 @@ pub struct Reply {
     pub panicked: bool,
 }
 
-/// Arguments of `worker`.
-#[derive(clap::Args)]
-pub struct Args {
-    /// Makes runs depend on the kernel's randomness
-    #[arg(long)]
-    leak_entropy: bool,
-    /// The system of the command, for a program that has several command lines
-    #[arg(long, value_name = "NAME")]
-    tests: Option<String>,
-    /// The process that started this worker
-    #[arg(long, value_name = "PID")]
-    parent: Option<u32>,
-    /// A program to execute instead of serving jobs, with its arguments
-    #[arg(last = true, requires = "parent")]
-    program: Vec<OsString>,
-}
-
-/// Runs the hidden `worker` command: executes jobs from standard input until it is closed or a run panics. If the
-/// arguments name a program, executes that instead; see [`dependent_command`].
-pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    if let (Some(parent), [program, arguments @ ..]) = (args.parent, &args.program[..]) {
-        return exec_with_parent_death_signal(parent, program, arguments);
-    }
-
-    if args.leak_entropy {
-        for system in systems.iter() {
-            system.typed.leak_entropy();
-        }
-    }
-    exit_with_parent(args.parent);
+/// Executes jobs from standard input until it is closed or a run panics. `tests` names the system of the command, and
+/// `parent` the process that started this one.
+pub(crate) fn serve(systems: Systems, tests: Option<&str>, parent: Option<u32>) -> anyhow::Result<u8> {
+    exit_with_parent(parent);
     set_soft_limit(Resource::As, ADDRESS_SPACE_MAX);
     // Disable core dumps. A night of aborts would fill the disk, and the plan reproduces the failure anyway.
     set_soft_limit(Resource::Core, 0);
@@ -121,7 +95,7 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
         // The test runner has printed a heading, which belongs to no run.
         writeln!(std::io::stdout(), "\n{STARTED}")?;
     }
-    let named = systems.iter().find(|system| Some(system.name) == args.tests.as_deref());
+    let named = systems.iter().find(|system| Some(system.name) == tests);
     let forks_runs = named.unwrap_or(systems.first()).forks_runs;
     for line in std::io::stdin().lock().lines() {
         let job: Job = serde_json::from_str(&line?)?;
@@ -203,7 +177,11 @@ pub fn dependent_command(program: &OsStr) -> Command {
 
 /// Asks Linux to kill this process when `parent` exits, and then replaces it with `program`. This is the child's side
 /// of [`dependent_command`].
-fn exec_with_parent_death_signal(parent: u32, program: &OsStr, arguments: &[OsString]) -> anyhow::Result<u8> {
+pub(crate) fn exec_with_parent_death_signal(
+    parent: u32,
+    program: &OsStr,
+    arguments: &[OsString],
+) -> anyhow::Result<u8> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
     // The signal is never sent if the parent died before that call.
     if parent_id() != parent {

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 
 use crate::{
     any::AnyPlan,
-    cli::{campaign::pool::Pool, worker::Job},
+    pool::{Pool, worker::Job},
     report::blame::Blame,
     run::RunOptions,
     verdict::Verdict,

@@ -8,11 +8,9 @@ use std::{ops::ControlFlow, time::Instant};
 
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{known, pool::Pool},
-        shrink::ShrunkPlan,
-        worker::Job,
-    },
+    known,
+    pool::{Pool, worker::Job},
+    questions::shrunk::ShrunkPlan,
 };
 
 /// The number of seeds with which a shrunk plan tries to reproduce its failure after one of the system file's choices

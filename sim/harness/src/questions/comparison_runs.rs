@@ -15,8 +15,8 @@ use std::{
 
 use crate::{
     any::{AnyPlan, AnySystem},
-    cli::{campaign::pool::Pool, worker::Job},
     event::Header,
+    pool::{Pool, worker::Job},
     report::{
         RunHistory,
         page::{NearestPass, Others, Without},

@@ -5,16 +5,13 @@
 
 use std::{io, ops::ControlFlow};
 
-use super::{
-    blame, known,
-    pool::{FinishedJob, Pool},
-};
+use super::blame;
 use crate::{
     any::{AnyPlan, CutPlan, Diagnosis, Search},
-    cli::{
-        output::{any_failure, progress},
-        worker::Job,
-    },
+    known,
+    notices::progress,
+    pool::{FinishedJob, Pool, worker::Job},
+    questions::explanation,
     report::blame::Blame,
     result::RunResult,
     run::RunOptions,
@@ -44,7 +41,7 @@ pub fn diagnose(
     if needs_faults && search == Search::Thorough && done.result.story.is_some() {
         let mut result = short_result.clone();
         result.story.get_or_insert_default().fails_without_power_loss = fails_without_power_loss;
-        let mut further = any_failure::cheap_experiments(short_plan, &result);
+        let mut further = explanation::cheap_experiments(short_plan, &result);
         // Times and sizes differ from those of the original run.
         if guilty.is_some()
             && cut.is_some()
@@ -86,7 +83,7 @@ fn find_cause(
     without_checks: &[String],
     search: Search,
 ) -> io::Result<Diagnosis> {
-    if !done.result.verdict.class.is_violation() || any_failure::skips_experiments() {
+    if !done.result.verdict.class.is_violation() || explanation::skips_experiments() {
         return Ok(Diagnosis::default());
     }
     let pool = Pool { workers: 1, confirm_failures: false, spot_check_one_in: 0, forward_stderr: false, ..*pool };

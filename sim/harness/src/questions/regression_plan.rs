@@ -7,13 +7,17 @@
 //! [`RegressionPlan::validate_pass`] before they count it. A `replay` that only compares a run with its recorded
 //! outcome skips that.
 
+use std::path::Path;
+
 use crate::{
     any::AnyPlan,
-    cli::{campaign::known, input::Refused, output::text::inline, tested::Paths},
+    error::Refused,
     evidence::{Row, Term},
+    known,
     plan::{Needs, RecordedFailure},
     result::RunResult,
     run::{FAULTS_TOOK_EFFECT, IdleStep},
+    text::inline,
     verdict::{Class, Verdict},
 };
 
@@ -95,10 +99,11 @@ impl RegressionPlan {
         regression
     }
 
-    /// Prepares a saved plan to run with the current container images, and with the release directories in `paths`.
-    pub fn with_current_images(plan: &AnyPlan, paths: &Paths) -> Result<Self, Refused> {
+    /// Prepares a saved plan to run with the current container images, and with these release directories.
+    pub fn with_current_images(plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, Refused> {
         let regression = Self::for_other_build(plan);
-        Ok(Self { plan: paths.renew(&regression.plan)?, ..regression })
+        let plan = plan.system.typed.with_current_releases(&regression.plan, path, upgrade).map_err(Refused)?;
+        Ok(Self { plan, ..regression })
     }
 
     /// Prepares a saved plan to run with another system file, given as the plan `setup`. The error says why the plan

@@ -14,14 +14,10 @@ use std::{
 
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::pool::{FinishedJob, NOT_REPEATABLE, Pool},
-        fix_confidence::Sightings,
-        output::progress,
-        regression_plan::RegressionPlan,
-        worker::Job,
-    },
+    notices::progress::{Progress, Work},
     plan::measured::MeasuredTest,
+    pool::{FinishedJob, NOT_REPEATABLE, Pool, worker::Job},
+    questions::{fix_confidence::Sightings, regression_plan::RegressionPlan},
     result::RunResult,
     run::RUN_TIMEOUT,
     verdict::Class,
@@ -134,12 +130,11 @@ pub fn run_in_order(
     label: &str,
     on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
 ) -> io::Result<Option<FinishedJob>> {
-    let bar = progress::spinner();
-    bar.set_message(label.to_owned());
+    let bar = Progress::begin(Work::Runs(None), label);
     let mut out_of_order = BTreeMap::new();
     let mut next = seeds.iter().peekable();
     pool.run(seeds.iter().map(|seed| Job::new(*seed, &regression.with_seed(*seed))), |done| {
-        bar.inc(1);
+        bar.add_run();
         out_of_order.insert(done.number, done);
         while let Some(done) = next.peek().and_then(|seed| out_of_order.remove(*seed)) {
             next.next();
@@ -147,7 +142,6 @@ pub fn run_in_order(
         }
         ControlFlow::Continue(())
     })?;
-    bar.finish_and_clear();
     Ok(out_of_order.into_values().find(|done| done.result.verdict.class.is_violation()))
 }
 

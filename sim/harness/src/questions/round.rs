@@ -7,13 +7,8 @@ use std::ops::ControlFlow;
 
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{
-            known,
-            pool::{FinishedJob, Pool},
-        },
-        worker::Job,
-    },
+    known,
+    pool::{FinishedJob, Pool, worker::Job},
     run::RunOptions,
 };
 

@@ -1,5 +1,7 @@
 //! Runs the candidate plans of a shrink on workers, and keeps the smallest one that fails in the same way.
 
+mod failure_rate;
+
 use std::{
     collections::BTreeSet,
     ops::ControlFlow,
@@ -7,19 +9,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use indicatif::ProgressBar;
-
-use super::{INTERRUPTED_CHECK, ShrunkPlan};
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{interrupt, pool::Pool},
-        output::progress,
-        worker::Job,
-    },
+    notices::progress::{self, Progress, Work},
+    pool::{Pool, interrupt, worker::Job},
+    questions::shrunk::ShrunkPlan,
     report::RunHistory,
     result::RunResult,
 };
+
+/// The checker name in the placeholder verdict of a run that an interruption or the end of the budget stopped.
+pub const INTERRUPTED_CHECK: &str = "interrupted";
 
 /// Shrinking reserves one part in this many of its remaining time for its last phase. That phase makes faults wait for
 /// an event instead of a fixed time, so that the plan survives changes in timing.
@@ -59,7 +59,7 @@ impl Shrinker {
     /// Reproduces the failure of the plan to shrink, and checks that it is deterministic. Returns the result, and the
     /// data for its HTML report. One run is enough if its trace hash matches the one recorded in the plan, because
     /// another process computed that.
-    pub(super) fn reproduce(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
+    pub fn reproduce(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
         let Some(recorded) = &plan.recorded else { return self.run_confirmed(plan) };
         let confirm = false;
         let (result, history) = self.run_for_report(plan, confirm)?;
@@ -106,8 +106,7 @@ impl Shrinker {
             blame: None,
             test: None,
         };
-        let bar = progress::spinner();
-        bar.set_message(format!("{} steps", plan.body.steps.len()));
+        let bar = Progress::begin(Work::Runs(None), &format!("{} steps", plan.body.steps.len()));
         let backend = plan.system.backend;
 
         let mut rejected = BTreeSet::new();
@@ -132,7 +131,7 @@ impl Shrinker {
         let deadline = (Instant::now() + spare_reserve).clamp(self.deadline, extended.deadline);
         let anchorer = Self { deadline, ..extended };
         anchorer.adopt_first(backend.event_anchored_plans(&best.plan, &best.result), &mut best, &mut rejected, &bar)?;
-        bar.finish_and_clear();
+        drop(bar);
         if interrupt::happened() {
             best.is_done = false;
             return Ok(best);
@@ -161,7 +160,7 @@ impl Shrinker {
         &self,
         best: &mut ShrunkPlan,
         on_better: &mut dyn FnMut(&ShrunkPlan) -> anyhow::Result<()>,
-        bar: &ProgressBar,
+        bar: &Progress,
     ) -> anyhow::Result<()> {
         let system = best.plan.system;
         let mut search = system.typed.start_shrinking(&best.plan);
@@ -207,7 +206,7 @@ impl Shrinker {
             }
         }
 
-        bar.set_message("comparing failure rates");
+        bar.set_message("comparing failure rates".to_owned());
         // Without a system file, `confirm` can run many seeds cheaply, so the failure rate does not matter.
         let should_compare_rates = system.needs_system_file && untidy_plan.to_string() != best.plan.to_string();
         if should_compare_rates && self.fails_more_often(&untidy_plan, &best.plan, &best.result)? {
@@ -226,7 +225,7 @@ impl Shrinker {
         mut candidates: Vec<Candidate>,
         best: &mut ShrunkPlan,
         rejected: &mut BTreeSet<String>,
-        bar: &ProgressBar,
+        bar: &Progress,
     ) -> anyhow::Result<bool> {
         let mut seen = BTreeSet::new();
         candidates.retain(|(_, plan)| {
@@ -251,7 +250,7 @@ impl Shrinker {
         &self,
         candidates: &[Candidate],
         best: &ShrunkPlan,
-        bar: &ProgressBar,
+        bar: &Progress,
     ) -> anyhow::Result<BatchResult> {
         let steps = best.plan.body.steps.len();
         let count = candidates.iter().take_while(|(_, plan)| plan.body.steps.len() < steps).count();
@@ -268,12 +267,7 @@ impl Shrinker {
 
     /// Runs the candidates in parallel until the deadline, and finds the first in list order that fails in the same way
     /// as `wanted`.
-    fn run_batch(
-        &self,
-        candidates: &[Candidate],
-        wanted: &RunResult,
-        bar: &ProgressBar,
-    ) -> anyhow::Result<BatchResult> {
+    fn run_batch(&self, candidates: &[Candidate], wanted: &RunResult, bar: &Progress) -> anyhow::Result<BatchResult> {
         // Once a candidate reproduces the failure, only those before it can still win.
         let limit = AtomicU64::new(candidates.len() as u64);
         let jobs = (0..)
@@ -285,7 +279,7 @@ impl Shrinker {
         let mut finished = 0;
         self.candidate_pool().run(jobs, |done| {
             finished += 1;
-            bar.inc(1);
+            bar.add_run();
             if is_same_failure(&done.result, wanted) && done.number < limit.load(Ordering::Relaxed) {
                 limit.store(done.number, Ordering::Relaxed);
                 reproduced = Some((done.number as usize, done.result));
@@ -298,7 +292,7 @@ impl Shrinker {
 
     /// Returns the pool for running candidates. A pool that has a deadline aborts candidates at the search's deadline
     /// instead. A pool without a deadline lets runs in progress finish.
-    pub(super) fn candidate_pool(&self) -> Pool {
+    pub fn candidate_pool(&self) -> Pool {
         let deadline = if self.pool.deadline.is_some() { Some(self.deadline) } else { None };
         Pool { deadline, ..self.pool }
     }
@@ -307,7 +301,7 @@ impl Shrinker {
 /// Whether a candidate's run has the same verdict class and fingerprint as `wanted`. If `wanted` reached all its
 /// triggers (the events that a pass must reach), the candidate must reach them too. Otherwise it would prove nothing as
 /// a regression test after the fix. A new bug must not turn into a known one with the same fingerprint, or vice versa.
-pub(super) fn is_same_failure(result: &RunResult, wanted: &RunResult) -> bool {
+pub fn is_same_failure(result: &RunResult, wanted: &RunResult) -> bool {
     result.verdict.class == wanted.verdict.class
         && result.verdict.fingerprint == wanted.verdict.fingerprint
         && result.confirmed_parts == wanted.confirmed_parts

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::page::Without;
 use crate::{
-    cli::output::text::{continued, inline},
+    text::{continued, inline},
     verdict::{Class, Verdict},
 };
 

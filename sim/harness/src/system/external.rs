@@ -11,8 +11,9 @@ use std::{
 
 use super::{FalliblePlanner, Setup as _, System, Unplanned};
 use crate::{
-    cli::{campaign::known, input::Refused},
+    error::Refused,
     evidence::{Evidence, Row, Term},
+    known,
     plan::{Needs, Plan, Recorded},
     registry::Entry,
     run::{Coverage, LeftOut, Outcome},

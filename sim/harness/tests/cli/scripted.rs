@@ -127,7 +127,7 @@ impl System for Scripted {
         let verdict = if is_due("passes") { Verdict::pass(1, 1, 1) } else { verdict(plan) };
         let mut outcome = Outcome { verdict, ..Outcome::harness("", "") };
         if is_due("sigint-after-verdict") {
-            harness::cli::provisional::send(&outcome.into());
+            harness::pool::provisional::send(&outcome.into());
             interrupt_command(Signal::INT);
         }
         outcome.history = options.report.then(Box::default);

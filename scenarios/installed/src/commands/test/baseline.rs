@@ -16,17 +16,15 @@ use std::{
 use harness::{
     GenerateOptions, Plan, RunOptions, System as _,
     any::AnyPlan,
-    cases::{CaseOutcome, TEST_CHECKER, TestCase},
-    cli::{
-        input::Refused,
-        interrupt,
-        output::counted,
-        test::{Always, Baseline, Cause, Finding},
-    },
+    cases::{CaseOutcome, TEST_CHECKER, TestCase, cause::Cause},
+    cli::test::{Always, Baseline, Finding},
+    error::Refused,
     failure::ReportedFailure,
     plan::{Nanos, field::quote},
+    pool::interrupt,
     result::RunResult,
     system::{KnownEntry, may_accept},
+    text::counted,
     verdict::Class,
 };
 

@@ -8,7 +8,7 @@ use std::{path::Path, time::Duration};
 
 use harness::{
     Plan,
-    cli::test::{Cause, Diagnosis},
+    cases::cause::{Cause, Diagnosis},
     plan::Nanos,
     result::RunResult,
 };

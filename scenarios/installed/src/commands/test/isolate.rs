@@ -8,11 +8,13 @@ use std::{cell::Cell, time::Duration};
 use harness::{
     GenerateOptions, Plan,
     any::AnyPlan,
-    cases::{CaseOutcome, has_passed},
-    cli::{
-        interrupt,
-        test::{CaseFailure, CaseStudy, Cause, Diagnosis},
+    cases::{
+        CaseOutcome,
+        cause::{Cause, Diagnosis},
+        has_passed,
     },
+    cli::test::{CaseFailure, CaseStudy},
+    pool::interrupt,
     result::RunResult,
 };
 

@@ -60,7 +60,7 @@ impl Store {
     /// Opens the user's cache directory, which is next to the image cache, and creates it if necessary. Returns `None`
     /// if the cache is disabled, or if the directory cannot be made private to the user.
     pub fn open() -> Option<Self> {
-        let bytes_max = harness::cli::cache::size().ok().filter(|bytes| *bytes > 0)?;
+        let bytes_max = harness::cache::size().ok().filter(|bytes| *bytes > 0)?;
         let directory = images::cache_directory().join("runs");
         DirBuilder::new().recursive(true).mode(PRIVATE_DIRECTORY_MODE).create(&directory).ok()?;
 

@@ -7,12 +7,12 @@ use std::{cell::RefCell, ops::Range, rc::Rc};
 
 use harness::{
     Plan,
-    cases::{CaseOutcome, TIMING_ASSUMPTIONS},
-    cli::{
-        interrupt,
-        test::{Cause, Diagnosis, RACE_DELAY_MAX},
+    cases::{
+        CaseOutcome, TIMING_ASSUMPTIONS,
+        cause::{Cause, Diagnosis, RACE_DELAY_MAX},
     },
     plan::{Knob, Nanos},
+    pool::interrupt,
     result::RunResult,
 };
 

@@ -94,7 +94,7 @@ pub fn builtin_client_program(
     let job = ClientConfig { commands, timeout: machines.system.client.timeout.duration(), orders };
     let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
     // The program inherits Reenact's own variables, but a run must be the same with and without the cache.
-    program.environment.retain(|(name, _)| name != harness::cli::cache::SIZE);
+    program.environment.retain(|(name, _)| name != harness::cache::SIZE);
     program.environment.extend(client_variables(machines, number));
     program
 }

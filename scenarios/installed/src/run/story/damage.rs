@@ -6,9 +6,9 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use harness::{
     Body,
-    cli::output::counted,
     recorder::Record,
     result::cause::{Cause, FileDamage},
+    text::counted,
 };
 
 use super::{

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{cli::interrupt, plan::Nanos};
+use harness::{plan::Nanos, pool::interrupt};
 use machine::native::Confined;
 
 use super::compile;

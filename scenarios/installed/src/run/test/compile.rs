@@ -30,10 +30,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{
-    Plan,
-    cli::{called::word, is_worker},
-};
+use harness::{Plan, called::word, pool::worker::is_worker};
 use machine::native::{Confined, Finished};
 use xxhash_rust::xxh3::xxh3_128;
 

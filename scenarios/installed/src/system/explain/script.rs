@@ -7,7 +7,7 @@ use std::path::Path;
 
 use harness::{
     Plan,
-    cli::called::word,
+    called::word,
     plan::{Action as _, When},
 };
 

@@ -28,7 +28,8 @@ use super::{
 };
 use crate::{
     any::{AnySystem, Systems},
-    cli::{campaign::coverage::Totals, fuzz::shard::Shard, input::Refused},
+    campaign::{coverage::Totals, shard::Shard},
+    error::Refused,
     plan::files::{self, UsedFiles},
 };
 

@@ -13,17 +13,14 @@ use super::{
 };
 use crate::{
     any::{AnyPlan, Systems},
-    cli::{
-        called,
-        campaign::{
-            known,
-            pool::FinishedJob,
-            save::{self, CUT_PLAN_FILE, PARTIAL_EXTENSION},
-        },
-        output::any_failure::full_report_with_control,
-        report as page,
+    called,
+    campaign::{
+        failure_text::full_report_with_control,
+        save::{self, CUT_PLAN_FILE, PARTIAL_EXTENSION},
     },
+    known,
     plan::{decode_utf8, error::Problem},
+    pool::FinishedJob,
     report::{blame::Blame, cause, page::Others},
     result::cause::Cause,
     verdict::Class,
@@ -446,7 +443,7 @@ impl FailureRecord {
         if let Some(history) = history {
             let plan_path = final_dir.join(ORIGINAL_PLAN_FILE);
             let no_comparison_runs = Others::default();
-            page::write_html(
+            save::write_html(
                 &dir.join(HTML_REPORT_FILE),
                 &plan_path,
                 plan,

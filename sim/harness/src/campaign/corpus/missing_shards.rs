@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{directory::Corpus, reader::Reader};
-use crate::cli::fuzz::shard::Shard;
+use crate::campaign::shard::Shard;
 
 /// The list ends here, because a shard count can be any 64-bit number.
 const LISTED_MAX: usize = 10_000;
@@ -11,7 +11,7 @@ const LISTED_MAX: usize = 10_000;
 const PRINTED_MAX: usize = 20;
 
 /// Returns the shards without a finished seed, for each shard count that the current campaign uses.
-pub(super) fn find(corpus: &Corpus) -> anyhow::Result<Vec<Shard>> {
+pub fn find(corpus: &Corpus) -> anyhow::Result<Vec<Shard>> {
     let Some(header) = corpus.current_campaign(&mut Reader::read_only())? else { return Ok(Vec::new()) };
     let mut counts = BTreeSet::new();
     let mut present = BTreeSet::new();
@@ -28,7 +28,7 @@ pub(super) fn find(corpus: &Corpus) -> anyhow::Result<Vec<Shard>> {
 }
 
 /// Returns the line that names the `missing` shards, or an empty string if there are none.
-pub(super) fn line(missing: &[Shard]) -> String {
+pub fn line(missing: &[Shard]) -> String {
     if missing.is_empty() {
         return String::new();
     }

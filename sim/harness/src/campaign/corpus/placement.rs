@@ -20,11 +20,7 @@ use super::{
     header::Header,
     reader::{self, Reader},
 };
-use crate::{
-    any::AnyPlan,
-    cli::campaign::{pool::FinishedJob, save},
-    system::KnownEntry,
-};
+use crate::{any::AnyPlan, campaign::save, pool::FinishedJob, system::KnownEntry};
 
 /// The most failing plans that a campaign saves for what looks like one bug, because further plans are mostly
 /// duplicates. Failures with the same fingerprint look like one bug if their plans have the same step kinds, crash

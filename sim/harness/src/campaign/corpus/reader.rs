@@ -10,7 +10,7 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::cli::{campaign::save, input::Refused};
+use crate::{campaign::save, error::Refused};
 
 /// The format version of all JSON files in a corpus. A file with a greater version stops the command.
 pub const FORMAT_VERSION: u64 = 1;

@@ -24,15 +24,13 @@ use super::{
     reader::{self, CorpusFile, FORMAT_VERSION, Reader},
 };
 use crate::{
-    cli::{
-        campaign::{
-            coverage::{RunRecord, Totals},
-            intervals::Intervals,
-            save::PARTIAL_EXTENSION,
-        },
-        fuzz::shard::Shard,
-        input::Refused,
+    campaign::{
+        coverage::{RunRecord, Totals},
+        intervals::Intervals,
+        save::PARTIAL_EXTENSION,
+        shard::Shard,
     },
+    error::Refused,
     plan::files::UsedFiles,
 };
 

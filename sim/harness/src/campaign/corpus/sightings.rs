@@ -9,7 +9,7 @@ use super::{
     directory::CampaignSummary,
     failure::{CorpusFailure, FailureRecord},
 };
-use crate::{cli::fix_confidence::Sightings, verdict::Class};
+use crate::{questions::fix_confidence::Sightings, verdict::Class};
 
 /// Counts how many seeds hit a failure's bug, out of how many, and how many passed in later campaigns. All counts are
 /// zero if no campaign certainly saw it.

@@ -2,7 +2,7 @@
 //!
 //! A failure still exists if a seed of the current campaign hit it, or if its saved plan still fails. To be resolved,
 //! its plan must pass under the conditions of the original failure. In addition, enough seeds must have passed since,
-//! so that [luck](crate::cli::fix_confidence) is an unlikely explanation. A failure that is neither is rare.
+//! so that [luck](crate::questions::fix_confidence) is an unlikely explanation. A failure that is neither is rare.
 
 use serde::Serialize;
 use serde_json::json;
@@ -15,10 +15,8 @@ use super::{
 };
 use crate::{
     any::AnySystem,
-    cli::{
-        campaign::known,
-        fix_confidence::{self, Sightings},
-    },
+    known,
+    questions::fix_confidence::{self, Sightings},
 };
 
 /// The status of a saved failure, as far as the current campaign can tell. Lists are sorted in this order.
@@ -279,13 +277,13 @@ mod tests {
     use super::*;
     use crate::{
         any::AnyPlan,
-        cli::{
-            campaign::coverage::Totals,
+        campaign::{
             corpus::{
                 failure::{FailureRecord, Replay},
                 header::{Header, Identity},
                 shard_state::Found,
             },
+            coverage::Totals,
         },
         counter,
         verdict::Class,

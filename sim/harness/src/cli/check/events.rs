@@ -7,34 +7,27 @@
 use std::io::BufRead;
 
 use crate::{
-    check::Checks,
+    any::{AnySystem, CheckedFile},
     cli::{
         check::{Args, escape_controls},
-        exit, input, output,
+        output,
     },
-    event::file::{FileError, Reader, VERSION},
+    error::Refused,
+    event::file::{FileError, VERSION},
+    exit,
     plan::Nanos,
-    system::System,
 };
 
 /// Feeds the events in `file` to the checkers, prints their violations, and returns the exit status. `name` is the file
 /// name to print.
-pub fn check_events<S: System>(name: &str, file: impl BufRead, args: &Args) -> anyhow::Result<u8> {
-    let refused = |error: FileError| input::Refused(format!("{name}: {}", escape_controls(error)));
-    let reader = Reader::<S, _>::new(file).map_err(refused)?;
-    if reader.version() != VERSION {
-        output::hint(&format!("{name} has version {} of the format; Reenact now writes {VERSION}", reader.version()));
+pub fn check_events(system: &AnySystem, name: &str, file: &mut dyn BufRead, args: &Args) -> anyhow::Result<u8> {
+    let refused = |error: FileError| Refused(format!("{name}: {}", escape_controls(error)));
+    let CheckedFile { version, nodes, events, tallies, violations } =
+        system.typed.check_events(file, &args.without_check)?.map_err(refused)?;
+    if version != VERSION {
+        output::hint(&format!("{name} has version {version} of the format; Reenact now writes {VERSION}"));
     }
-    let nodes = reader.header().nodes.clone();
-    let mut checks = Checks::<S>::without(reader.header(), &args.without_check)?;
-    let mut events = 0u64;
-    for event in reader {
-        checks.on(&event.map_err(refused)?);
-        events += 1;
-    }
-    checks.finish();
 
-    let tallies = checks.tallies();
     let reached = tallies.iter().filter(|tally| tally.reached > 0).count();
     let mut text = format!("{name}: {events} events; {reached} of {} checkers had something to check\n", tallies.len());
     if args.all {
@@ -45,7 +38,7 @@ pub fn check_events<S: System>(name: &str, file: impl BufRead, args: &Args) -> a
             ));
         }
     }
-    for violation in checks.violations() {
+    for violation in &violations {
         let node = violation.node.and_then(|node| nodes.get(usize::from(node)));
         let node = node.map(|node| format!(" at {}", escape_controls(node))).unwrap_or_default();
         let seq = violation.seq.map_or_else(|| "end of the file".to_owned(), |seq| format!("event {seq}"));
@@ -56,7 +49,6 @@ pub fn check_events<S: System>(name: &str, file: impl BufRead, args: &Args) -> a
     }
     output::print(&text);
 
-    let violations = checks.violations();
     Ok(if events == 0 {
         exit::NOTHING
     } else if violations.iter().any(|violation| violation.class.is_violation()) {

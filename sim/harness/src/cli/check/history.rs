@@ -12,12 +12,15 @@ use histories::{
     workload::{Kind, Level, Promise, Report},
 };
 
-use crate::cli::{
-    campaign::save,
-    check::{anomalies, page},
-    exit, input,
-    output::{self, counted},
-    overwrite::OutputKind,
+use crate::{
+    campaign::{overwrite::OutputKind, save},
+    cli::{
+        check::{anomalies, page},
+        output,
+    },
+    error::Refused,
+    exit,
+    text::counted,
 };
 
 /// The anomalies in a history that some systems allow. Each row has the anomaly's name, and the hint that `check`
@@ -67,10 +70,10 @@ fn parse_model(name: &str) -> Result<Level, String> {
 
 impl Args {
     /// Checks that `--html`, if given, names a writable file, and that there is only one history to report on.
-    pub fn validate(&self, file_count: usize) -> Result<(), input::Refused> {
+    pub fn validate(&self, file_count: usize) -> Result<(), Refused> {
         match &self.html {
             Some(_) if file_count > 1 => {
-                Err(input::Refused("--html writes the page of one history; check the files one by one".to_owned()))
+                Err(Refused("--html writes the page of one history; check the files one by one".to_owned()))
             }
             Some(out) => OutputKind::Page.check_destination("--html", out),
             None => Ok(()),
@@ -86,7 +89,7 @@ pub fn check_history(name: &str, file: impl BufRead, args: &Args) -> anyhow::Res
     guarantees.allows_negative = args.negative_balances;
     guarantees.delivers_once = args.no_redelivery;
     let parsed =
-        reader::read_any(file, &guarantees, args.model).map_err(|error| input::Refused(format!("{name}: {error}")))?;
+        reader::read_any(file, &guarantees, args.model).map_err(|error| Refused(format!("{name}: {error}")))?;
 
     // The reader already checked every kind of history except registers and mutexes, for which `kind` is `None`.
     let kind = parsed.judged.as_ref().map(|(kind, _)| *kind);
@@ -102,7 +105,7 @@ pub fn check_history(name: &str, file: impl BufRead, args: &Args) -> anyhow::Res
         let kind = kind.map_or(if parsed.is_mutex { "mutex" } else { "register" }, Kind::as_str);
         let problem =
             format!("{name}: the history is that of a {kind}, which cannot be checked as {model}; leave out --model");
-        return Err(input::Refused(problem).into());
+        return Err(Refused(problem).into());
     }
 
     match &parsed.judged {

@@ -5,14 +5,15 @@ use std::{ops::ControlFlow, path::Path, time::Instant};
 use super::RUNS_DEFAULT;
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{interrupt, pool::Pool, save},
-        input::Refused,
-        output,
+    campaign::save,
+    cli::output,
+    error::Refused,
+    plan::measured::MeasuredTest,
+    pool::{Pool, interrupt},
+    questions::{
         regression_plan::RegressionPlan,
         regression_test::{measure, run_in_order},
     },
-    plan::measured::MeasuredTest,
 };
 
 /// The build from before the fix.

@@ -14,32 +14,29 @@ use std::{
 
 use anyhow::Context;
 
-use super::{
-    CorpusArg,
-    directory::Corpus,
-    failure::{
-        CorpusFailure, FailureRecord, ORIGINAL_PLAN_FILE, SHRUNK_PLAN_FILE, TEXT_REPORT_FILE, UNKNOWN_CAMPAIGN,
-        is_dir_for_fingerprint,
-    },
-    header::Header,
-    into_usage_error, missing_shards, print_notes,
-    reader::{self, FORMAT_VERSION, Reader},
-    shard_state::ShardState,
-    status::Overview,
-};
+use super::{CorpusArg, into_usage_error, print_notes};
 use crate::{
     any::Systems,
-    cli::{
-        campaign::{
-            coverage::gaps,
-            exit_status::{Assessment, Assessor},
-            save,
+    campaign::{
+        corpus::{
+            directory::Corpus,
+            failure::{
+                CorpusFailure, FailureRecord, ORIGINAL_PLAN_FILE, SHRUNK_PLAN_FILE, TEXT_REPORT_FILE, UNKNOWN_CAMPAIGN,
+                is_dir_for_fingerprint,
+            },
+            header::Header,
+            missing_shards,
+            reader::{self, FORMAT_VERSION, Reader},
+            shard_state::ShardState,
+            status::Overview,
         },
-        exit,
-        input::{self, Refused},
-        output::{self, any_failure},
+        coverage::gaps,
+        exit_status::{Assessment, Assessor},
+        failure_text, save,
     },
-    obligations,
+    cli::{input, output},
+    error::Refused,
+    exit, obligations,
 };
 
 /// The text at the end of `corpus merge --help`, which explains the exit status.
@@ -136,7 +133,7 @@ fn report_status(corpus: &Corpus, other_violations: u64, args: &Args) -> anyhow:
     let mut reasons: Vec<String> = assessment.lines().lines().map(str::to_owned).collect();
     reasons.retain(|reason| !lines.contains(reason));
     lines.extend(reasons);
-    output::print(&any_failure::summary_lines(&lines, ""));
+    output::print(&failure_text::summary_lines(&lines, ""));
     if !overview.failures.is_empty() {
         output::print(&format!("failures: {}\n", overview.format_counts()));
     }

@@ -5,16 +5,18 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use super::{
-    NamedCorpus,
-    directory::{CAMPAIGNS_DIR, Corpus, FAILURES_DIR, SHARDS_DIR},
-    print_notes,
-    reader::{DAMAGED_EXTENSION, Reader, has_extension, list_dir},
-    status::{ClassifiedFailure, Overview, Status},
-};
+use super::{NamedCorpus, print_notes};
 use crate::{
     any::Systems,
-    cli::{exit, fix_confidence, input::Refused, output},
+    campaign::corpus::{
+        directory::{CAMPAIGNS_DIR, Corpus, FAILURES_DIR, SHARDS_DIR},
+        reader::{DAMAGED_EXTENSION, Reader, has_extension, list_dir},
+        status::{ClassifiedFailure, Overview, Status},
+    },
+    cli::output,
+    error::Refused,
+    exit,
+    questions::fix_confidence,
 };
 
 /// Arguments of `corpus prune`.

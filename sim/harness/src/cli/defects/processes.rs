@@ -82,8 +82,8 @@ fn run_batch(tasks: &[SearchTask]) -> Vec<anyhow::Result<Search>> {
 /// results. Fails if it does not print one result per task.
 fn run_child(tasks: &[SearchTask]) -> anyhow::Result<Vec<Search>> {
     let SearchTask { system_file, limits, .. } = &tasks[0];
-    let mut command = crate::cli::invocation::own_command();
-    command.arg("defects").arg(crate::cli::worker::exit_with_parent_option());
+    let mut command = crate::invocation::own_command();
+    command.arg("defects").arg(crate::pool::worker::exit_with_parent_option());
     command.arg(format!("--from={}", limits.first_seed)).arg(format!("--seconds={}", limits.cpu_seconds_max));
     if let Some(runs) = limits.runs_max {
         command.arg(format!("--runs={runs}"));

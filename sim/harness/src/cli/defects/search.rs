@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 use crate::{
     any::AnyPlan,
     cli::{meter, tested::TestedSystem},
+    mutations::Tried,
+    pool::auxiliary_runs,
+    result::RunResult,
     run::{Redraw, RunOptions},
     scenario::GenerateOptions,
-    verdict::Verdict,
 };
-use crate::{cli::auxiliary_runs, result::RunResult};
 
 /// Says where a search for a historic bug starts, when it gives up, and which failures count as finding the bug.
 #[derive(PartialEq, Eq)]
@@ -75,15 +76,6 @@ pub const CONTROLS: u64 = 3;
 pub fn with_other_details(control: u64) -> RunOptions {
     let redraw = (control > 0).then_some(Redraw { at_ns: 0, seed: control });
     RunOptions { redraw, ..RunOptions::default() }
-}
-
-/// The result of running a plan with one defect enabled.
-#[derive(Clone, Debug)]
-pub struct Tried {
-    /// The verdict of the run.
-    pub verdict: Verdict,
-    /// The CPU time that the run would need on its own, even if it shared work with the runs of other defects.
-    pub cpu_seconds: f64,
 }
 
 /// Runs random plans with consecutive seeds, enabling one of `defects` at a time, until each defect is found or reaches

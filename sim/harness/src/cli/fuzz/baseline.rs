@@ -6,13 +6,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{shard::Shard, source::PlanSource};
+use super::source::PlanSource;
 use crate::{
-    cli::{
-        campaign::{coverage::Totals, save},
-        input::Refused,
-        overwrite::OutputKind,
-    },
+    campaign::{coverage::Totals, overwrite::OutputKind, save, shard::Shard},
+    error::Refused,
     fact_shares::{FactShares, RUNS_MIN},
     verdict::Class,
 };

@@ -6,17 +6,15 @@
 //! resolved.
 
 use crate::{
-    cli::{
-        campaign::exit_status::{Assessment, CAMPAIGN_SUITE},
+    campaign::{
         corpus::{
             failure::TEXT_REPORT_FILE,
             status::{ClassifiedFailure, Overview, Status},
         },
-        output::{
-            case::Case,
-            text::{guarded, inline},
-        },
+        exit_status::{Assessment, CAMPAIGN_SUITE},
     },
+    cli::output::case::Case,
+    text::{guarded, inline},
     verdict::Class,
 };
 

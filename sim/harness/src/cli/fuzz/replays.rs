@@ -9,19 +9,14 @@ use std::ops::ControlFlow;
 use super::Campaign;
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{
-            interrupt, known,
-            pool::{FinishedJob, Pool},
-        },
-        corpus::{
-            failure::{CorpusFailure, Replay, ReplayResult},
-            reader::Reader,
-        },
-        output::progress,
-        regression_plan::{RETRY_SEEDS, RegressionPlan},
-        worker::Job,
+    campaign::corpus::{
+        failure::{CorpusFailure, Replay, ReplayResult},
+        reader::Reader,
     },
+    cli::output::progress,
+    known,
+    pool::{FinishedJob, Pool, interrupt, worker::Job},
+    questions::regression_plan::{RETRY_SEEDS, RegressionPlan},
     verdict::Class,
 };
 

@@ -7,17 +7,9 @@ use std::cell::{Cell, RefCell};
 use indicatif::ProgressBar;
 use serde_json::json;
 
-use super::shard::Shard;
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{
-            coverage::{RunRecord, Totals, gaps::Gap},
-            exit_status::{Assessment, InconclusiveReason},
-            known,
-            planned::SETUP_FAILED,
-            pool::FinishedJob,
-        },
+    campaign::{
         corpus::{
             directory::Corpus,
             failure::CorpusFailure,
@@ -25,16 +17,20 @@ use crate::{
             placement::{Novelty, SaveOutcome},
             status::{ClassifiedFailure, Overview, Status},
         },
-        exit,
-        output::{
-            self, any_failure, brief, counted, coverage, progress, terminal,
-            text::{continued, guarded, inline},
-        },
+        coverage::{RunRecord, Totals, gaps::Gap},
+        exit_status::{Assessment, InconclusiveReason},
+        failure_text,
+        planned::SETUP_FAILED,
+        shard::Shard,
     },
+    cli::output::{self, brief, coverage, progress, terminal},
     evidence::{Row, released},
+    exit, known,
     obligations::Obligation,
+    pool::FinishedJob,
     report::blame,
     run::Outcome,
+    text::{continued, counted, guarded, inline},
     verdict::Class,
 };
 
@@ -164,7 +160,7 @@ impl Reporter {
             let caveat =
                 if done.is_unconfirmed { "\n  not reproduced: the second run was killed or interrupted" } else { "" };
             let without_faults = blame::lines(done.blame.as_ref());
-            let cause = any_failure::confirmed_cause_lines(&done.result);
+            let cause = failure_text::confirmed_cause_lines(&done.result);
             let dir = saved.dir.display();
             self.print(&format!("{known}{headline} (seed {seed}){caveat}\n{cause}{without_faults}  saved in {dir}\n"));
         }
@@ -173,7 +169,7 @@ impl Reporter {
 
     /// Prints a failure's full report and plan, because it could not be saved to the corpus.
     pub fn print_unsaved(&self, plan: &AnyPlan, done: &FinishedJob) {
-        let report = any_failure::full_report_with_control(plan, done);
+        let report = failure_text::full_report_with_control(plan, done);
         if self.is_json {
             self.print_json(&json!({
                 "event": "not-kept",
@@ -330,7 +326,7 @@ impl FinalReport<'_> {
         let mut text = format!(
             "\n{}{}",
             coverage::table(self.overview.system, totals, self.gaps, self.is_whole_search),
-            any_failure::summary_lines(self.summary_lines, "")
+            failure_text::summary_lines(self.summary_lines, "")
         );
         text.push_str(&known::summary_lines(self.known, &totals.known, totals.count(Class::Pass), totals.failed()));
         for reason in &self.assessment.inconclusive_reasons {
@@ -471,8 +467,8 @@ fn describe_resolved_bug(bug: &ClassifiedFailure) -> String {
 fn headline(class: Class, check: &str, fingerprint: &str, detail: &str) -> String {
     match class {
         Class::Harness => {
-            format!("{}: {}: {}", any_failure::class_label(class), inline(check), continued(detail, "  "))
+            format!("{}: {}: {}", failure_text::class_label(class), inline(check), continued(detail, "  "))
         }
-        _ => format!("{}: {}", any_failure::outcome_label(class, check), inline(fingerprint)),
+        _ => format!("{}: {}", failure_text::outcome_label(class, check), inline(fingerprint)),
     }
 }

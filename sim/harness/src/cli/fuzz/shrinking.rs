@@ -9,19 +9,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Campaign, cause};
+use super::Campaign;
 use crate::{
     any::{AnyPlan, Search},
-    cli::{
-        campaign::{interrupt, pool::Pool, save},
+    campaign::{
         corpus::{
             failure::{CorpusFailure, FailureRecord, ReplayResult, SHRUNK_PLAN_FILE, Shrunk, UNKNOWN_CAMPAIGN},
             reader::Reader,
         },
-        input,
-        regression_test::measure,
-        shrink::{self, Shrinker},
+        save,
     },
+    cli::{input, shrink},
+    pool::{Pool, interrupt},
+    questions::{choices, regression_test::measure, shrinker::Shrinker, shrunk::ShrunkPlan},
     result::RunResult,
 };
 
@@ -60,7 +60,7 @@ pub(super) fn shrink_pending(campaign: &Campaign, budget: Duration, failures_max
 fn store_result(
     campaign: &Campaign,
     failure: &mut CorpusFailure,
-    result: Result<shrink::ShrunkPlan, String>,
+    result: Result<ShrunkPlan, String>,
     elapsed: Duration,
     budget: Duration,
 ) -> anyhow::Result<()> {
@@ -72,14 +72,14 @@ fn store_result(
     let confirmed_cause = result.as_ref().ok().and_then(|shrunk| shrunk.result.confirmed_cause().cloned());
     let statistics = match result {
         Ok(shrunk) => {
-            cause = cause::find(campaign.pool, &shrunk, campaign.source.setup(), &header.identity.known, deadline)?;
+            cause = choices::find(campaign.pool, &shrunk, campaign.source.setup(), &header.identity.known, deadline)?;
             Shrunk {
                 plan_steps: shrunk.plan.body.steps.len(),
                 attempts: shrunk.attempts,
                 is_done: shrunk.is_done,
                 spent_s: elapsed.as_secs_f64().ceil() as u64,
                 build,
-                suggested_cause: cause.as_ref().map(|needed| cause::suggest(&shrunk, needed)),
+                suggested_cause: cause.as_ref().map(|needed| choices::suggest(&shrunk, needed)),
                 error: None,
             }
         }
@@ -162,7 +162,7 @@ fn shrink_failure(
     campaign: &Campaign,
     failure: &CorpusFailure,
     budget: Duration,
-) -> anyhow::Result<Result<shrink::ShrunkPlan, String>> {
+) -> anyhow::Result<Result<ShrunkPlan, String>> {
     let shrinker = Shrinker { pool: campaign.pool, deadline: Instant::now() + budget, spare_time: Duration::ZERO };
     let cut = input::any_plan_file(campaign.corpus.systems, &failure.dir.join(save::CUT_PLAN_FILE)).ok();
     let Some((plan, first_result)) = find_starting_plan(&shrinker, failure, cut.as_ref())? else {
@@ -184,7 +184,7 @@ fn shrink_failure(
                     .diagnose(&Pool { deadline: Some(Instant::now() + budget), ..shrinker.pool }, Search::Thorough)?;
                 shrunk.measure(Pool { deadline: Some(Instant::now() + budget / 2), ..shrinker.pool }, unshrunk)?;
                 write_shrunk_plan(campaign, &path, &shrunk)?;
-                shrunk.write_page(&shrinker.pool, &path, budget)?;
+                shrink::write_page(&shrunk, &shrinker.pool, &path, budget)?;
             }
             Ok(Ok(shrunk))
         }
@@ -195,7 +195,7 @@ fn shrink_failure(
 
 /// Writes a shrunk plan to `path` under the corpus lock. Does nothing if another process already wrote a plan with
 /// fewer steps there, for the same build and fingerprint.
-fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &shrink::ShrunkPlan) -> anyhow::Result<()> {
+fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &ShrunkPlan) -> anyhow::Result<()> {
     let _lock = campaign.corpus.lock()?;
     if let Ok(existing) = input::any_plan_file(campaign.corpus.systems, path)
         && let Some(recorded) = &existing.recorded

@@ -10,23 +10,27 @@ use std::{
 
 use crate::{
     any::{AnyPlan, PlanningResult, Systems},
-    cli::{
-        campaign::{self, coverage::gaps},
+    campaign::{
         corpus::{
             self,
             header::{Identity, Search},
         },
+        coverage::gaps,
+    },
+    cli::{
         focus::Focus,
-        input::{self, Refused},
+        input,
         known::Known,
         output::progress,
-        regression_plan::RegressionPlan,
         tested::{Paths, TestedSystem},
     },
+    error::Refused,
     evidence::Row,
+    questions::regression_plan::RegressionPlan,
     result::RunResult,
     scenario::GenerateOptions,
     system::KnownEntry,
+    version,
 };
 
 /// Maps each seed of a campaign to its plan, which is either generated at random or taken from a `--plan` file.
@@ -143,7 +147,7 @@ impl PlanSource {
     pub fn adapt_saved_plan(&self, plan: &AnyPlan) -> Result<RegressionPlan, String> {
         match self.setup() {
             Some(setup) => RegressionPlan::with_system_file(plan, setup),
-            None => RegressionPlan::with_current_images(plan, &Paths::default()).map_err(|Refused(reason)| reason),
+            None => RegressionPlan::with_current_images(plan, None, None).map_err(|Refused(reason)| reason),
         }
     }
 
@@ -214,7 +218,7 @@ impl PlanSource {
             system_name: system.name.to_owned(),
             setup_hash: self.setup_hash.clone(),
             known: known.into_iter().cloned().collect(),
-            build: campaign::build_id(),
+            build: version::build_id(),
             source,
             defects: self.defects.clone(),
         }

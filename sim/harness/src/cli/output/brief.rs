@@ -3,13 +3,12 @@
 
 use crate::{
     any::AnySystem,
-    cli::{
-        campaign::coverage::Totals,
-        output::{counted, coverage, text::inline},
-    },
+    campaign::coverage::Totals,
+    cli::output::coverage,
     evidence::{Ending, Evidence, Row, Term},
     explored,
     obligations::{self, Obligation, ObligationState},
+    text::{counted, inline},
     verdict::Class,
 };
 

@@ -1,7 +1,18 @@
 //! A result as CI servers show it. JUnit files, GitHub annotations and job summaries are all built from these cases.
 
-use super::{any_failure, text::inline};
-use crate::{any::AnyPlan, plan::Plan, result::RunResult, run::Outcome, system::System, verdict::Class};
+use crate::{
+    any::AnyPlan,
+    campaign::{
+        exit_status::{Assessment, CAMPAIGN_SUITE, InconclusiveReason},
+        failure_text,
+    },
+    plan::Plan,
+    result::RunResult,
+    run::Outcome,
+    system::System,
+    text::inline,
+    verdict::Class,
+};
 
 /// The prefix of the headline of a CI test case for a failure that the user listed as known. Such a case has the class
 /// of a run that proves nothing (`Unarmed`), so only this prefix tells the two apart.
@@ -74,7 +85,7 @@ impl Case {
         Self {
             fingerprint: inline(&verdict.fingerprint),
             headline: inline(&format!("{}: {detail}", verdict.check)),
-            text: any_failure::full_report(plan, result, stderr),
+            text: failure_text::full_report(plan, result, stderr),
             commands,
             ..Self::for_run(plan, result)
         }
@@ -105,5 +116,21 @@ impl Case {
     /// Whether CI servers show the case as failed.
     pub fn is_failure(&self) -> bool {
         self.class.is_violation() || matches!(self.class, Class::Harness | Class::Inconclusive)
+    }
+}
+
+impl Assessment {
+    /// Returns a failed test case for each reason why the runs are inconclusive, because CI servers would show skipped
+    /// runs as a success. Runs without a verdict are left out, since they have their own test cases.
+    pub(crate) fn cases(&self) -> impl Iterator<Item = Case> {
+        self.inconclusive_reasons.iter().filter_map(|reason| match reason {
+            InconclusiveReason::NoVerdict(_) => None,
+            InconclusiveReason::ImpossibleObligation(obligation) => {
+                let line = obligation.line();
+                let case = Case::inconclusive("obligations", &obligation.title(), &line);
+                Some(Case { headline: line, ..case })
+            }
+            _ => Some(Case::inconclusive(CAMPAIGN_SUITE, &reason.title(), reason.explanation())),
+        })
     }
 }

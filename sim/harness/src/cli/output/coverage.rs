@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::text::inline;
 use crate::{
     any::AnySystem,
-    cli::campaign::{
-        coverage::{
-            LACKING, Totals,
-            gaps::{Gap, RUNS_MIN},
-        },
-        known::KNOWN,
+    campaign::coverage::{
+        LACKING, Totals,
+        gaps::{Gap, RUNS_MIN},
     },
     evidence::{Evidence, Row},
+    known::KNOWN,
     run::{Asked, Target},
+    text::inline,
     verdict::Class,
 };
 

@@ -13,7 +13,8 @@ use std::{
 
 use anyhow::Context as _;
 
-use super::{any_failure::class_label, case::Case};
+use super::case::Case;
+use crate::campaign::failure_text::class_label;
 
 /// The number of annotations that GitHub shows for one workflow step.
 const ANNOTATIONS_MAX: usize = 10;

@@ -10,9 +10,8 @@ use serde_json::{Value, json};
 
 use crate::{
     any::AnyPlan,
-    cli::campaign::known,
     evidence::{Ending, Evidence, Row},
-    properties,
+    known, properties,
     result::RunResult,
 };
 

@@ -5,8 +5,11 @@ use std::{fmt, io::IsTerminal, thread, time::Duration};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle, WeakProgressBar};
 
 use crate::{
-    cli::{activity, output},
+    cli::output,
+    notices::progress::{Indicator, Work},
     plan::Nanos,
+    pool::activity,
+    text::counted,
 };
 
 /// The default interval between progress lines when standard error is not a terminal.
@@ -34,12 +37,39 @@ pub fn spinner() -> ProgressBar {
 /// Shows `message` as the progress while `work` runs, and returns its result.
 #[doc(hidden)]
 pub fn during<T>(message: &str, work: impl FnOnce() -> T) -> T {
-    let shows_runs = false;
-    let bar = start(None, "{msg} {activity}", shows_runs);
-    bar.set_message(message.to_owned());
-    let result = work();
-    bar.finish_and_clear();
-    result
+    let shown = Shown::begin(Work::Other);
+    shown.set_message(message.to_owned());
+    work()
+}
+
+/// A progress display that disappears when it is dropped.
+pub(super) struct Shown(ProgressBar);
+
+impl Shown {
+    pub(super) fn begin(work: Work) -> Self {
+        let shows_runs = false;
+        Self(match work {
+            Work::Runs(Some(runs)) => bar(runs),
+            Work::Runs(None) => spinner(),
+            Work::Other => start(None, "{msg} {activity}", shows_runs),
+        })
+    }
+}
+
+impl Indicator for Shown {
+    fn add_run(&self) {
+        self.0.inc(1);
+    }
+
+    fn set_message(&self, message: String) {
+        self.0.set_message(message);
+    }
+}
+
+impl Drop for Shown {
+    fn drop(&mut self) {
+        self.0.finish_and_clear();
+    }
 }
 
 /// Starts a progress display for a total of `runs`, if that is known. On a terminal, it is drawn from the indicatif
@@ -89,7 +119,7 @@ fn progress_line(bar: &ProgressBar, shows_runs: bool) -> String {
     if shows_runs {
         parts.push(match bar.length() {
             Some(length) => format!("{} of {length} runs", bar.position()),
-            None => output::counted(bar.position(), "run"),
+            None => counted(bar.position(), "run"),
         });
     }
     parts.push(bar.message());

@@ -4,7 +4,10 @@
 use std::path::PathBuf;
 
 use super::{case::Case, github, junit};
-use crate::cli::{campaign::save, input, overwrite::OutputKind};
+use crate::{
+    campaign::{overwrite::OutputKind, save},
+    error::Refused,
+};
 
 /// Arguments for CI servers.
 // clap names a group after its type, so this one would clash with the `Args` of the command.
@@ -25,7 +28,7 @@ pub struct Server {
 impl Args {
     /// Returns the destinations for CI results, after checking that the JUnit file can be written and detecting GitHub
     /// Actions. Call it before the first run.
-    pub fn server(&self) -> Result<Server, input::Refused> {
+    pub fn server(&self) -> Result<Server, Refused> {
         if let Some(path) = &self.junit {
             OutputKind::Junit.check_destination("--junit", path)?;
         }

@@ -5,13 +5,9 @@ use std::collections::BTreeMap;
 use comfy_table::{CellAlignment, ColumnConstraint, Table, presets};
 
 use crate::{
-    cli::{
-        campaign::{
-            known::KNOWN,
-            tally::{MessageCounts, Tally, TallyRow},
-        },
-        output::text,
-    },
+    campaign::tally::{MessageCounts, Tally, TallyRow},
+    known::KNOWN,
+    text,
     verdict::Class,
 };
 

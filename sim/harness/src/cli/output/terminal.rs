@@ -1,6 +1,6 @@
 //! Fits sentences to the width of the terminal. Output to a pipe keeps its long lines, so that scripts can search it.
 
-use super::text::guarded;
+use crate::text::{guarded, wrap};
 
 /// The narrowest width that text is wrapped to.
 const COLUMNS_MIN: usize = 40;
@@ -36,23 +36,6 @@ fn fit_to(text: &str, columns: usize) -> String {
     }
     // Untrusted text may now begin a line, and some CI servers provide a terminal.
     guarded(&fitted)
-}
-
-/// Splits a line at spaces into lines of at most `width` characters. A longer word is not split.
-pub(super) fn wrap(line: &str, width: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut current = String::new();
-    for word in line.split(' ') {
-        if !current.is_empty() && current.chars().count() + word.chars().count() >= width {
-            lines.push(std::mem::take(&mut current));
-        }
-        if !current.is_empty() {
-            current.push(' ');
-        }
-        current.push_str(word);
-    }
-    lines.push(current);
-    lines
 }
 
 #[cfg(test)]

@@ -5,14 +5,15 @@ use std::path::Path;
 use super::{Args, steps};
 use crate::{
     any::{AnyPlan, Depth},
-    cli::{
-        called,
-        campaign::{known, pool::FinishedJob},
-        output::{self, any_failure, text::inline},
-        regression_plan::RegressionPlan,
-    },
+    called,
+    campaign::failure_text,
+    cli::output,
+    known,
     obligations::{self, Obligation},
+    pool::FinishedJob,
+    questions::regression_plan::RegressionPlan,
     report::blame,
+    text::inline,
     verdict::Class,
 };
 
@@ -41,7 +42,7 @@ impl ReplayedRun<'_> {
             Some([]) => ", as recorded",
             Some(_) => ", not as recorded",
         };
-        let outcome = any_failure::outcome_label(done.result.verdict.class, &done.result.verdict.check);
+        let outcome = failure_text::outcome_label(done.result.verdict.class, &done.result.verdict.check);
         output::print(&format!("{outcome}{comparison}: {}\n", inline(&self.file.to_string_lossy())));
     }
 
@@ -55,22 +56,22 @@ impl ReplayedRun<'_> {
         text.push_str(&match verdict.class {
             Class::Pass => format!("  {:<12} event {}, trace {:016x}\n", "at:", verdict.step, verdict.trace),
             // With `--log`, the user has already seen the standard error of the worker.
-            _ => any_failure::short_report_body(
+            _ => failure_text::short_report_body(
                 plan.system,
                 &done.result,
                 if args.log.is_some() { "" } else { &done.stderr },
             ),
         });
-        text.push_str(&any_failure::involved_operations(done));
+        text.push_str(&failure_text::involved_operations(done));
 
         // These options ask for exactly one run, so they skip the explanation.
         if !args.bisect && args.log.is_none() && args.record.is_none() {
             // The explanation can take many runs, so print the failure first.
             output::print(&text);
             text = if args.smallest_loss {
-                any_failure::explanation_with_depth(plan, &done.result, Depth::Full)
+                failure_text::explanation_with_depth(plan, &done.result, Depth::Full)
             } else {
-                any_failure::explanation_if_faults_matter(plan, done)
+                failure_text::explanation_if_faults_matter(plan, done)
             };
         }
 
@@ -80,7 +81,7 @@ impl ReplayedRun<'_> {
         // A single plan exercises little of the system file, so list only the parts that no run could exercise.
         summary
             .extend(obligations::impossible(&obligations::from_evidence(plan.system, evidence)).map(Obligation::line));
-        text.push_str(&any_failure::summary_lines(&summary, "  "));
+        text.push_str(&failure_text::summary_lines(&summary, "  "));
         if known::accepts(&plan.body.known_failures, plan, &done.result) {
             text.push_str("  this is a known failure, so it does not fail the command\n");
         }

@@ -9,21 +9,18 @@ use serde_json::{Value, json};
 
 use super::{Args, json_entry, print::ReplayedRun, report_run, seeds::SeedRuns};
 use crate::{
-    cli::{
-        campaign::{
-            self,
-            exit_status::Assessment,
-            interrupt,
-            pool::{FinishedJob, Pool},
-            save,
-        },
-        exit,
-        output::{self, any_failure, counted, text::inline},
+    campaign::{exit_status::Assessment, failure_text, save},
+    cli::output,
+    exit,
+    pool::{FinishedJob, Pool, interrupt},
+    questions::{
         regression_plan::{RETRY_SEEDS, may_hide_failure},
         regression_test::{RegressionTest, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_in_order, stop_if},
     },
     result::RunResult,
+    text::{counted, inline},
     verdict::Class,
+    version,
 };
 
 /// The directory for the plan and the report of a failure with another seed.
@@ -87,8 +84,8 @@ pub fn run(
     entry["too_weak"] = json!(is_weak);
     if let Some(done) = runs.first_failure() {
         let plan = test.regression.with_seed(done.number);
-        match save::save_failure(Path::new(OUT_DIRECTORY), &plan, done, &campaign::build_id()) {
-            Ok(files) => notes += &any_failure::follow_up_commands(plan.system, done.result.verdict.class, &files),
+        match save::save_failure(Path::new(OUT_DIRECTORY), &plan, done, &version::build_id()) {
+            Ok(files) => notes += &failure_text::follow_up_commands(plan.system, done.result.verdict.class, &files),
             // A read-only checkout must still get the status of the failure.
             Err(error) => notes += &format!("the failing plan was not saved: {error:#}\n"),
         }

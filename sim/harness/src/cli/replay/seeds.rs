@@ -10,21 +10,24 @@ use std::{
 
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{
-            self,
-            coverage::{RunRecord, Totals},
-            exit_status::{Assessment, Assessor},
-            known,
-            pool::{FinishedJob, Pool},
-        },
-        output::{self, any_failure, progress, text::inline},
-        regression_plan::{RegressionPlan, may_hide_failure},
-        seeds::Seeds,
-        worker::Job,
+    campaign::{
+        coverage::{RunRecord, Totals},
+        exit_status::{Assessment, Assessor},
+        failure_text,
     },
-    report::blame,
+    cli::{
+        output::{self, progress},
+        seeds::Seeds,
+    },
+    known,
+    pool::{FinishedJob, Pool, worker::Job},
+    questions::{
+        blame,
+        regression_plan::{RegressionPlan, may_hide_failure},
+    },
+    report::blame::add_to_report,
     run::IdleStep,
+    text::inline,
     verdict::Class,
 };
 
@@ -210,15 +213,11 @@ impl<'a> SeedRuns<'a> {
         let inconclusive = self.inconclusive.first.as_ref().filter(|done| show_inconclusive && is_worth_showing(done));
         if let Some(done) = self.failed.first.as_ref().or(inconclusive) {
             let plan = self.regression.with_seed(done.number);
-            let control = campaign::blame::run_without_faults(
-                &self.pool,
-                &plan,
-                &done.result.verdict,
-                campaign::blame::NO_DISABLED_CHECKS,
-            )?;
-            output::print(&blame::add_to_report(
+            let control =
+                blame::run_without_faults(&self.pool, &plan, &done.result.verdict, blame::NO_DISABLED_CHECKS)?;
+            output::print(&add_to_report(
                 control.as_ref(),
-                &any_failure::short_report(&plan, &done.result, &done.stderr),
+                &failure_text::short_report(&plan, &done.result, &done.stderr),
             ));
         }
 

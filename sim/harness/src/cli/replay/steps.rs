@@ -6,12 +6,13 @@ use std::ops::ControlFlow;
 use super::LogFilter;
 use crate::{
     any::AnyPlan,
-    cli::{campaign::pool::Pool, output::text::inline, worker::Job},
     evidence::Row,
     plan::Nanos,
+    pool::{Pool, worker::Job},
     recorder::full_timeline::{TIMELINE_LOG_FILTER, VERBOSE_TIMELINE_LOG_FILTER},
     result::RunResult,
     run::RunOptions,
+    text::inline,
 };
 
 /// Returns a line for each step of the plan that took effect late or not at all.

@@ -6,19 +6,20 @@ use maud::{Markup, html};
 
 use crate::{
     any::{AnySystem, Systems},
-    cli::{
-        campaign::coverage::gaps,
+    campaign::{
         corpus::{
             directory::{CampaignSummary, Corpus},
             failure::HTML_REPORT_FILE,
             reader::Reader,
             status::{ClassifiedFailure, Overview, Status},
         },
-        output::{counted, coverage},
+        coverage::gaps,
     },
+    cli::output::coverage,
     explored::{COVERAGE_CAVEAT, Explored},
     obligations::{self, Obligation},
     report::page::{document, without_faults},
+    text::counted,
 };
 
 /// The default file name of a corpus's HTML report, within the corpus directory.

@@ -14,27 +14,20 @@ use serde_json::{Value, json};
 use super::summary::{FailedRun, Results};
 use crate::{
     any::AnyPlan,
-    cases::{CaseOutcome, TEST_CHECKER},
+    campaign::{failure_text, save},
+    cases::{CaseOutcome, TEST_CHECKER, cause::Cause},
     cli::{
-        campaign::{
-            self, interrupt,
-            pool::{FinishedJob, Pool},
-            save,
-        },
-        output::{
-            self, any_failure,
-            case::Case,
-            counted, progress,
-            text::{BAR, inline},
-        },
-        test::{self, CaseFailure, Cause, Experiments, Finding},
-        worker::Job,
+        output::{self, case::Case, progress},
+        test::{self, CaseFailure, Experiments, Finding},
     },
     failure::ReportedFailure,
     plan::Nanos,
+    pool::{FinishedJob, Pool, interrupt, worker::Job},
     result::RunResult,
     system::may_accept,
+    text::{BAR, counted, inline},
     verdict::Class,
+    version,
 };
 
 /// The maximum number of failing test cases that the terminal lists for each cause. The rest are only counted.
@@ -306,7 +299,7 @@ impl FailingCase {
         let mut entry = Self::new(Finding::from_failure(failure, Cause::Inconclusive));
         entry.set_files(plan, files.as_ref().ok());
         entry.report = if failure.fingerprint == done.result.verdict.fingerprint {
-            any_failure::full_report_with_control(plan, done)
+            failure_text::full_report_with_control(plan, done)
         } else {
             quoted_lines(failure.quoted.lines())
         };
@@ -336,13 +329,13 @@ impl FailingCase {
         {
             output::print_error(&format!("warning: cannot create the HTML report of a case: {error}"));
         }
-        self.report = any_failure::full_report_with_control(plan, &done);
+        self.report = failure_text::full_report_with_control(plan, &done);
         self.set_files(plan, save_or_warn(directory, plan, &done).as_ref());
     }
 
     fn set_files(&mut self, plan: &AnyPlan, files: Option<&save::FailureFiles>) {
         if let Some(files) = files {
-            self.commands = any_failure::follow_up_commands(plan.system, Class::Safety, files);
+            self.commands = failure_text::follow_up_commands(plan.system, Class::Safety, files);
             self.plan = Some(files.plan.clone());
         }
     }
@@ -396,7 +389,7 @@ pub fn new_failures(FailedRun { plan, done, .. }: &FailedRun) -> impl Iterator<I
 }
 
 fn save_or_warn(directory: &Path, plan: &AnyPlan, done: &FinishedJob) -> Option<save::FailureFiles> {
-    let saved = save::save_failure(directory, plan, done, &campaign::build_id());
+    let saved = save::save_failure(directory, plan, done, &version::build_id());
     saved.inspect_err(|error| output::print_error(&format!("warning: {error:#}"))).ok()
 }
 

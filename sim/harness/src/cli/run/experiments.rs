@@ -14,18 +14,14 @@ use super::{
 };
 use crate::{
     any::{AnyPlan, Search},
-    cli::{
-        campaign::{
-            self, blame, diagnosis,
-            pool::{FinishedJob, Pool},
-            round, save,
-        },
-        output::{any_failure, progress},
-        worker::Job,
-    },
+    campaign::save,
+    cli::output::progress,
+    pool::{FinishedJob, Pool, worker::Job},
+    questions::{blame, diagnosis, explanation, round},
     report::RunHistory,
     result::{RunResult, cause::Cause},
     run::RunOptions,
+    version,
 };
 
 /// The number of distinct failures that get all experiments, and a full report in the terminal. Later ones get a short
@@ -59,7 +55,7 @@ enum GroupKey {
 
 impl Symptom {
     pub fn from_result(result: &RunResult) -> Self {
-        let guess = result.likeliest_damage().filter(|_| !any_failure::skips_experiments());
+        let guess = result.likeliest_damage().filter(|_| !explanation::skips_experiments());
         Self { fingerprint: result.verdict.fingerprint.clone(), guess: guess.and_then(|damage| damage.cause.clone()) }
     }
 }
@@ -80,7 +76,7 @@ pub(super) fn examine(
     mut firsts: Vec<FirstFailure>,
     results: &mut Results,
 ) -> std::io::Result<()> {
-    let build = LazyCell::new(campaign::build_id);
+    let build = LazyCell::new(version::build_id);
     let mut guesses = BTreeMap::<String, usize>::new();
     let mut groups = BTreeSet::new();
     let mut large_suites = 0;
@@ -104,7 +100,7 @@ pub(super) fn examine(
         }
 
         // Without a damaged file, the best guess is the whole round in which the run failed.
-        if (done.result.likeliest_damage().is_none() || any_failure::skips_experiments())
+        if (done.result.likeliest_damage().is_none() || explanation::skips_experiments())
             && let Some(single_round) = round::run_failing_round(pool, plan, done, &args.without_check)?
         {
             let whole_plan = plan.to_saved_text(&done.result, &build);

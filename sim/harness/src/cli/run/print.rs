@@ -10,19 +10,22 @@ use super::{
     summary::{FailedRun, Summary},
 };
 use crate::{
+    called,
+    campaign::{exit_status::InconclusiveReason, failure_text, planned::SETUP_FAILED, tally::Tally},
     cases::{RETRIED_CASE, TEST_CHECKER},
     cli::{
-        called,
-        campaign::{exit_status::InconclusiveReason, interrupt, known, planned::SETUP_FAILED, tally::Tally},
-        exit, input,
-        output::{self, any_failure, brief, case::Case, counted, table, terminal, text},
+        input,
+        output::{self, brief, case::Case, table, terminal},
         test::TestConclusion,
     },
     evidence::{Evidence, Row, released},
+    exit, known,
     obligations::ObligationState,
+    pool::interrupt,
     report::{blame, cause},
     result::RunResult,
     run::Outcome,
+    text::{self, counted},
     verdict::Class,
 };
 
@@ -115,7 +118,7 @@ fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let has_table = summary.test.is_none() || jobs.args.verbose;
     if has_table {
         text += &table::tally(&summary.results.tally, jobs.args.verbose);
-        text += &any_failure::summary_lines(&summary.checked_lines, "");
+        text += &failure_text::summary_lines(&summary.checked_lines, "");
     }
     if let Some(test) = &summary.test {
         text += &test.sentence();
@@ -224,29 +227,29 @@ fn print_failure(jobs: &Jobs<'_>, group: &[&FailedRun], in_full: bool) {
     let result = &done.result;
     let class = result.verdict.class;
     let report = if in_full {
-        any_failure::short_report(plan, result, &done.stderr) + &any_failure::involved_operations(done)
+        failure_text::short_report(plan, result, &done.stderr) + &failure_text::involved_operations(done)
     } else if class.is_violation() && !is_complete && failure.files.is_ok() {
         // The line below the totals says as much.
         return;
     } else if class.is_violation() {
-        let outcome = any_failure::outcome_label(class, &result.verdict.check);
+        let outcome = failure_text::outcome_label(class, &result.verdict.check);
         format!("{outcome}: {}\n", text::inline(&result.verdict.fingerprint))
-            + &any_failure::confirmed_cause_lines(result)
+            + &failure_text::confirmed_cause_lines(result)
     } else {
         format!(
             "{}: seed {}\n{}",
-            any_failure::class_label(class),
+            failure_text::class_label(class),
             plan.seed,
-            any_failure::message(plan.system, result)
+            failure_text::message(plan.system, result)
         )
     };
     // The explanation can take many runs, so print the failure first.
     output::print(&format!("\n{}", blame::add_to_report(done.blame.as_ref(), &report)));
 
-    let mut text = if in_full { any_failure::explanation_if_faults_matter(plan, done) } else { String::new() };
+    let mut text = if in_full { failure_text::explanation_if_faults_matter(plan, done) } else { String::new() };
     text += &other_runs_lines(group, is_complete);
     text += &match &failure.files {
-        Ok(files) => any_failure::follow_up_commands(plan.system, class, files),
+        Ok(files) => failure_text::follow_up_commands(plan.system, class, files),
         Err(_) => text::guarded(&format!("This failure could not be saved. Its plan:\n\n{plan}\n")),
     };
     if class.is_violation() && has_system_file {
@@ -264,7 +267,7 @@ fn print_failure(jobs: &Jobs<'_>, group: &[&FailedRun], in_full: bool) {
 /// Returns the commands that replay and shrink a failed run, or `None` if its plan could not be saved.
 fn saved_failure_commands(FailedRun { plan, done, files, .. }: &FailedRun) -> Option<String> {
     let files = files.as_ref().ok()?;
-    Some(any_failure::follow_up_commands(plan.system, done.result.verdict.class, files))
+    Some(failure_text::follow_up_commands(plan.system, done.result.verdict.class, files))
 }
 
 /// The results of `run` or `test` as test cases for CI servers.
@@ -284,7 +287,7 @@ fn ci_cases(jobs: &Jobs<'_>, summary: &Summary) -> CiCases {
     for (number, failure @ FailedRun { plan, done, .. }) in &results.failures {
         let mut case =
             Case::for_failed_run(plan, &done.result, &done.stderr, saved_failure_commands(failure).unwrap_or_default());
-        case.text = any_failure::full_report_with_control(plan, done);
+        case.text = failure_text::full_report_with_control(plan, done);
         if summary.test.as_ref().is_some_and(TestConclusion::blames_simulation) {
             case.class = Class::Harness;
         }

@@ -9,20 +9,21 @@ use super::{
 };
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{
-            exit_status::{self, Assessment},
-            interrupt, known,
-            pool::{FinishedJob, Pool},
-            save,
-            tally::Tally,
-        },
-        exit,
-        output::{case::Case, progress},
-        test::{Always, Cause, Experiments, TestConclusion},
+    campaign::{
+        exit_status::{self, Assessment},
+        save,
+        tally::Tally,
     },
+    cases::cause::Cause,
+    cli::{
+        output::{case::Case, progress},
+        test::{Always, Experiments, TestConclusion},
+    },
+    exit,
     explored::{self, Explored},
+    known,
     obligations::{self, Obligation},
+    pool::{FinishedJob, Pool, interrupt},
     verdict::Class,
 };
 

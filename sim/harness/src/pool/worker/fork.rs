@@ -14,7 +14,7 @@ use std::{
 
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-use crate::cli::exit;
+use crate::exit;
 
 /// The argument for which `personality` only returns the current flags.
 const QUERY: libc::c_ulong = 0xffff_ffff;
@@ -99,7 +99,7 @@ fn die_like(status: ExitStatus) -> ! {
 }
 
 /// Calls `spawn`, whose children then load their code at fixed addresses, unless a seccomp filter forbids that.
-pub(in crate::cli) fn with_fixed_addresses<T>(spawn: impl FnOnce() -> T) -> T {
+pub(crate) fn with_fixed_addresses<T>(spawn: impl FnOnce() -> T) -> T {
     // SAFETY: the flag belongs to this thread, and affects only the programs that it executes.
     let personality = |flags| unsafe { libc::personality(flags) };
     let Ok(before) = libc::c_ulong::try_from(personality(QUERY)) else { return spawn() };
@@ -110,7 +110,7 @@ pub(in crate::cli) fn with_fixed_addresses<T>(spawn: impl FnOnce() -> T) -> T {
 }
 
 /// Whether workers load their code at the same addresses each time.
-pub(in crate::cli) fn can_fix_addresses() -> bool {
+pub(crate) fn can_fix_addresses() -> bool {
     // SAFETY: the call changes nothing.
     let flags = with_fixed_addresses(|| unsafe { libc::personality(QUERY) });
     flags >= 0 && flags & libc::ADDR_NO_RANDOMIZE != 0

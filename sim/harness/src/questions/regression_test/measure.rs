@@ -11,17 +11,16 @@ use std::{
 use super::{MISS_CHANCE, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_in_order, stop_if};
 use crate::{
     any::{AnyPlan, StrongerPlan},
-    cli::{
-        campaign::{
-            interrupt,
-            pool::{FinishedJob, Pool},
-        },
+    notices,
+    plan::{Needs, Recorded, measured::MeasuredTest},
+    pool::{FinishedJob, Pool, interrupt},
+    questions::{
+        explanation,
         fix_confidence::Sightings,
-        output::{self, any_failure, counted},
         regression_plan::{RegressionPlan, may_hide_failure},
     },
-    plan::{Needs, Recorded, measured::MeasuredTest},
     result::RunResult,
+    text::counted,
 };
 
 /// A measurement ends after this many failures. More would save a regression replay only a seed or two.
@@ -43,7 +42,7 @@ const RUN_TIMEOUT_MIN: Duration = Duration::from_secs(40);
 /// Whether commands measure this plan. The runs of a system without a system file are cheap, and its plans state their
 /// triggers, so it has no need.
 pub fn applies_to(plan: &AnyPlan) -> bool {
-    plan.system.needs_system_file && !any_failure::skips_experiments()
+    plan.system.needs_system_file && !explanation::skips_experiments()
 }
 
 /// Returns the candidates that come from the `plan` with which shrinking starts, and from the `uncut` plan behind it.
@@ -115,7 +114,7 @@ pub fn measure(
 
     if !chosen.other_checks.is_empty() {
         let checks = Vec::from_iter(chosen.other_checks.iter().map(String::as_str)).join("`, `");
-        output::hint(&format!(
+        notices::hint(&format!(
             "some seeds of the regression test violate `{checks}`; if that is another bug, fix it too"
         ));
     }

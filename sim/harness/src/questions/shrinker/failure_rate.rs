@@ -9,8 +9,12 @@ use std::{
     time::Instant,
 };
 
-use super::shrinker::{Shrinker, is_same_failure};
-use crate::{any::AnyPlan, cli::worker::Job, result::RunResult};
+use crate::{
+    any::AnyPlan,
+    pool::worker::Job,
+    questions::shrinker::{Shrinker, is_same_failure},
+    result::RunResult,
+};
 
 /// The number of extra seeds with which each of two shrunk plans runs, to compare their failure rates.
 const SAMPLE_SEEDS: usize = 10;

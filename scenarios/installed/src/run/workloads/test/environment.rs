@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{Plan, cli::called::word};
+use harness::{Plan, called::word};
 use machine::{Bytecode, DISK, HERE, Program, Survey, Workspace, cluster::HostId, kernel::full::DESCRIPTORS};
 
 use crate::{
