@@ -121,7 +121,7 @@ struct NameRule {
     remedy: &'static str,
 }
 
-const NAME_RULES: [NameRule; 10] = [
+const NAME_RULES: [NameRule; 11] = [
     NameRule {
         files: &["sim/harness/src/"],
         except: &["sim/harness/src/cli"],
@@ -132,7 +132,20 @@ const NAME_RULES: [NameRule; 10] = [
     NameRule {
         files: &["sim/harness/src/"],
         except: &["sim/harness/src/cli", "sim/harness/src/pool"],
-        names: &["eprint", "eprintln", "println", "stdout"],
+        names: &["eprint", "eprintln", "println"],
+        anywhere: true,
+        remedy: "return the text, or use `notices`; only `cli` prints",
+    },
+    NameRule {
+        files: &["sim/harness/src/"],
+        // `overwrite` only compares a file with the stream, and a test in `called` reads the output of a child.
+        except: &[
+            "sim/harness/src/cli",
+            "sim/harness/src/pool",
+            "sim/harness/src/called",
+            "sim/harness/src/campaign/overwrite",
+        ],
+        names: &["stdout"],
         anywhere: true,
         remedy: "return the text, or use `notices`; only `cli` prints",
     },

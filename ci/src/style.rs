@@ -18,7 +18,7 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 /// The files that may have global state: programs, and code that changes the whole process, such as
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` and
 /// `sharing.rs` keep results that are the same whichever run has made them.
-const GLOBAL_STATE: [&str; 26] = [
+const GLOBAL_STATE: [&str; 27] = [
     "sim/src/cluster/commands.rs",
     "sim/src/cluster/system.rs",
     "sim/src/allocator.rs",
@@ -32,6 +32,7 @@ const GLOBAL_STATE: [&str; 26] = [
     "sim/harness/src/notices.rs",
     "sim/harness/src/pool/activity.rs",
     "sim/harness/src/pool/auxiliary_runs.rs",
+    "sim/harness/src/pool/disks.rs",
     "sim/harness/src/pool/interrupt.rs",
     "sim/harness/src/pool/worker/fork.rs",
     "sim/seeds/src/redraw.rs",

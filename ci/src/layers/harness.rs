@@ -13,17 +13,13 @@ const LAYERS: [&str; 5] = ["cli", "campaign", "questions", "experiment", "pool"]
 /// The modules that belong to a layer, but keep their released paths. `counter` has the `main` of a test program.
 const ELSEWHERE: [(&str, &str); 2] = [("counter", "cli"), ("losses", "questions")];
 
-/// The trait through which systems propose variants names the runner that it gets.
-const RUNNER_USER: &str = "any/backend";
-
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in workspace.rust_files() {
         let Some(module) = file.path.strip_prefix(SOURCES).and_then(|path| path.strip_suffix(".rs")) else { continue };
         let own = ELSEWHERE.iter().find(|(name, _)| is_within(module, name)).map_or(module, |(_, layer)| layer);
         for (line, path) in paths(&tokens(&file.text), module) {
-            let is_excepted = module == RUNNER_USER && is_within(&path, "experiment");
-            if layer_of(&path) < layer_of(own) && !is_excepted {
+            if layer_of(&path) < layer_of(own) {
                 let problem = format!("`{module}` uses `{}` of a higher layer", path.replace('/', "::"));
                 findings.push(Finding::new(file, line, problem, "move the item down, or its user up"));
             }

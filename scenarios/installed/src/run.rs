@@ -34,6 +34,7 @@
 //! | `story` | tells what happened to the value that was lost or duplicated |
 //! | `summary` | summarises what runs checked, and which failures they tolerated |
 //! | `used` | the notes and disks that a failing run leaves, and the host files that runs use |
+//! | `final_disks` | hands over the disks of a failing run |
 //! | `stalls` | describes where the threads of a failing run stalled |
 //! | `halted` | prints `gdb` commands for the processes of a halted run |
 
@@ -43,6 +44,7 @@ pub mod controls;
 mod core;
 pub mod counts;
 mod failures;
+mod final_disks;
 pub mod generator;
 mod halted;
 mod job;
@@ -84,6 +86,7 @@ pub use self::{
     cache::Cacheable,
     controls::blame::without_faults,
     core::{IoError, Observer, RunError},
+    final_disks::FinalDisks,
     job::{Job, Purpose},
     observed::{Measurement, RecordingOutcome, measure, record_events_inside},
     parts::commands,
@@ -111,7 +114,17 @@ enum IsolatedRequest {
 /// depends on. The result's texts hide the values of secret variables. `limit` is the real time that each of these runs
 /// may take.
 pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
-    hide_secrets(plan, run_with_controls(plan, options, limit))
+    run_leaving_disks(plan, options, limit, &FinalDisks::InResult)
+}
+
+/// Runs a plan like [`run_plan`], but leaves the disks of a failure in `disks`.
+pub fn run_leaving_disks(
+    plan: &Plan<Installed>,
+    options: &RunOptions,
+    limit: Option<Duration>,
+    disks: &FinalDisks,
+) -> RunResult {
+    hide_secrets(plan, run_with_controls(plan, options, limit, disks))
 }
 
 /// Runs a variant of a standalone test's plan once, without any control runs. It has no verdict if it costs far more
@@ -131,7 +144,8 @@ pub fn run_experiment(plan: &Plan<Installed>, original: &RunResult, limit: Optio
 /// Runs some cases of a standalone test, with the result that a replay would have. It has no verdict if it costs far
 /// more than the run of the whole `suite`.
 pub fn run_cases(plan: &Plan<Installed>, suite: &RunResult, limit: Option<Duration>) -> RunResult {
-    hide_secrets(plan, run_checked(plan, &RunOptions::default(), limit, None, Some(calls_allowed_after(suite))).0)
+    let calls_max = Some(calls_allowed_after(suite));
+    hide_secrets(plan, run_checked(plan, &RunOptions::default(), limit, None, calls_max, &FinalDisks::InResult).0)
 }
 
 /// Returns the number of system calls that a variant of this run may make. A variant that hangs would otherwise keep
@@ -159,7 +173,12 @@ fn hide_secrets(plan: &Plan<Installed>, mut result: RunResult) -> RunResult {
 /// Runs a plan, and then any control runs (reruns with a changed plan) that its result calls for. They confirm a
 /// failure that a `sweep` step found, tell a bug from a mistake in the system file, or show which steps the failure
 /// needs. The result may still contain secrets.
-fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+fn run_with_controls(
+    plan: &Plan<Installed>,
+    options: &RunOptions,
+    limit: Option<Duration>,
+    disks: &FinalDisks,
+) -> RunResult {
     if let Err(error) = ensure_variables_and_images(plan) {
         return RunResult::harness(error.check_name(), error.to_string());
     }
@@ -167,12 +186,12 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
         std::thread::spawn(move || halted::print_gdb_commands_when_halted(Nanos(stop_at_ns)));
     }
 
-    let (mut result, questions) = run_checked(plan, options, limit, None, None);
+    let (mut result, questions) = run_checked(plan, options, limit, None, None, disks);
     // The controls must be the same for a plan and for its saved form.
     let plan = &jump_counter::plan_as_run(plan.clone(), used::RunNotes::from_result(&result).counts_all_jumps);
     if let Some(suspect) = questions.sweep_suspect {
         let run_power_loss = |loss: &sweeps::SweptPowerLoss| {
-            run_checked(&loss.to_ordinary_plan(plan), options, limit, Some(loss), None).0
+            run_checked(&loss.to_ordinary_plan(plan), options, limit, Some(loss), None, disks).0
         };
         return sweeps::confirm_suspect(&suspect, run_power_loss);
     }
@@ -185,7 +204,7 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
     }
 
     let run_control = |control: &Plan<Installed>| {
-        let (result, questions) = run_checked(control, &RunOptions::default(), limit, None, None);
+        let (result, questions) = run_checked(control, &RunOptions::default(), limit, None, None, &FinalDisks::Dropped);
         (result, questions.possible_mistake)
     };
     if let Some(possible_mistake) = questions.possible_mistake {
@@ -213,10 +232,12 @@ fn run_checked(
     limit: Option<Duration>,
     swept: Option<&sweeps::SweptPowerLoss>,
     calls_max: Option<u64>,
+    disks: &FinalDisks,
 ) -> (RunResult, OpenQuestions) {
     users::run_as_root_or_user(|as_ordinary_user| {
         let new_job = |plan: &_| Job {
             swept: swept.cloned(),
+            final_disks: disks.clone(),
             calls_max,
             ..Job::new(plan, Purpose::Test, as_ordinary_user, limit)
         };
@@ -294,7 +315,7 @@ fn run_allowing_watchdogs(
         let mut run = run_allowing(plan, options, allowed.clone());
         // A run for a report repeats a violation that the command already has.
         if run.result.verdict.class.is_violation() && !options.report {
-            // The disks are too large to send twice, and a replay restores them.
+            // Disks in the result are too large to send twice, and a replay restores them.
             let disks = run.result.state.take();
             provisional::send(&hide_secrets(plan, run.result.clone()));
             run.result.state = disks;

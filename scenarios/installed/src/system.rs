@@ -78,7 +78,9 @@ impl System for Installed {
     }
 
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
-        run::run_plan(plan, options, Some(limit)).into()
+        // The search for lost writes saves none of its runs.
+        let disks = if options.losses.is_some() { run::FinalDisks::Dropped } else { run::FinalDisks::InResult };
+        run::run_leaving_disks(plan, options, Some(limit), &disks).into()
     }
 
     fn backend() -> Option<&'static dyn Backend> {

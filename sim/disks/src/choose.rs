@@ -329,6 +329,16 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_truncation_does_not_remove_a_durable_write() {
+        for model in [DiskModel::Ext4, DiskModel::Posix] {
+            let mut disk = disk();
+            disk.set_length(FILE, 0);
+            disk.write_durably(FILE, 0, &[1; 10], model);
+            assert_eq!(states(&disk, model, "file"), BTreeSet::from([Some(vec![1; 10])]));
+        }
+    }
+
+    #[test]
     fn a_length_survives_without_its_bytes() {
         let mut disk = disk();
         disk.create(&name("log"), 3, 0o100_644, None);

@@ -5,19 +5,17 @@ mod block;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
-    os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, symlink},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink},
     path::Path,
-    sync::Arc,
     time::Duration,
 };
 
-use bytes::Bytes;
 use postcard::ser_flavors::Size;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timestamps, mknodat, utimensat};
 use serde::{Deserialize, Serialize};
 
 use self::block::{BLOCK_BYTES, Block};
-use super::{Disk, Inode, Name, Names, Node, PAGE};
+use super::{Contents, Disk, Inode, Name, Names, Node, Salvaged};
 
 /// The files of a disk without pending changes, in a form that can be saved.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -46,105 +44,26 @@ impl Image {
         postcard::to_io(self, Vec::with_capacity(length)).expect("an image is plain data")
     }
 
+    /// Writes the image as JSON. It is not generic, so that this optimised crate compiles the loops.
+    #[doc(hidden)]
+    pub fn write_json(&self, out: &mut io::BufWriter<fs::File>) -> io::Result<()> {
+        Ok(serde_json::to_writer(out, self)?)
+    }
+
     /// Decodes the result of [`Self::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes).ok()
     }
 }
 
-/// The contents of a file. Zeroes at the end take no memory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Contents {
-    /// Copies of a disk share the bytes until one of them changes.
-    bytes: Arc<Vec<u8>>,
-    length: u64,
-}
-
-impl Contents {
-    /// The length.
-    pub fn length(&self) -> u64 {
-        self.length
-    }
-
-    pub(super) fn set_length(&mut self, length: u64) {
-        if (length as usize) < self.bytes.len() {
-            Arc::make_mut(&mut self.bytes).truncate(length as usize);
-        }
-        self.length = length;
-    }
-
-    pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) {
-        let start = offset as usize;
-        let end = offset as usize + bytes.len();
-        let all = Arc::make_mut(&mut self.bytes);
-        if all.len() < end {
-            all.resize(end, 0);
-        }
-        all[start..end].copy_from_slice(bytes);
-        self.length = self.length.max(end as u64);
-    }
-
-    /// Writes bytes. Those behind the end of the file are left out if the write does not extend it.
-    pub(super) fn write_at(&mut self, offset: u64, bytes: &[u8], extends: bool) {
-        let within = if extends { bytes.len() } else { (self.length.saturating_sub(offset) as usize).min(bytes.len()) };
-        if within > 0 {
-            self.write(offset, &bytes[..within]);
-        }
-    }
-
-    /// Writes bytes that the file shows as soon as it is long enough.
-    pub(super) fn put(&mut self, offset: u64, bytes: &[u8]) {
-        let length = self.length;
-        self.write(offset, bytes);
-        self.length = length;
-    }
-
-    /// Forgets the bytes behind the end of the file.
-    pub(super) fn trim(&mut self) {
-        self.set_length(self.length);
-    }
-
-    /// Whether a page has blocks. One with zeros counts as a hole.
-    pub(super) fn has_page(&self, page: u64) -> bool {
-        let [start, end] = [page, page + 1].map(|page| ((page * PAGE) as usize).min(self.bytes.len()));
-        self.bytes[start..end].iter().any(|byte| *byte != 0)
-    }
-
-    /// The bytes of a page, without zeros at its end.
-    pub(super) fn page(&self, page: u64) -> &[u8] {
-        let [start, end] = [page, page + 1].map(|page| ((page * PAGE).min(self.length) as usize).min(self.bytes.len()));
-        let bytes = &self.bytes[start..end];
-        &bytes[..bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)]
-    }
-
-    /// All bytes.
-    pub fn to_vec(&self) -> Vec<u8> {
-        let mut bytes = self.bytes.to_vec();
-        bytes.resize(self.length as usize, 0);
-        bytes
-    }
-
-    /// Whether the file is longer than the bytes that are stored.
-    pub(super) fn has_implied_zeros(&self) -> bool {
-        self.length > self.bytes.len() as u64
-    }
-
-    /// Whether the file contains these bytes.
-    pub(super) fn is(&self, found: &[u8]) -> bool {
-        let (known, zeroes) = found.split_at(self.bytes.len().min(found.len()));
-        found.len() as u64 == self.length && *known == self.bytes[..known.len()] && zeroes.iter().all(|byte| *byte == 0)
-    }
-}
-
 impl From<&Disk> for Image {
     fn from(disk: &Disk) -> Self {
         let save = |(inode, node): (&Inode, &Node)| {
-            let blocks = node.durable.bytes.chunks(BLOCK_BYTES).enumerate();
-            let blocks = blocks.filter(|(_, block)| **block != [0; BLOCK_BYTES][..block.len()]);
-            let blocks = blocks.map(|(number, block)| (number, Block(Bytes::copy_from_slice(block)))).collect();
+            let blocks = node.durable.nonzero_blocks(BLOCK_BYTES).map(|(number, bytes)| (number, Block(bytes)));
+            let blocks = blocks.collect();
             let mode = node.mode;
             let target = node.target.clone();
-            let length = node.durable.length;
+            let length = node.durable.length();
             (*inode, SavedNode { mode, target, length, blocks, modified_ns: node.modified_ns })
         };
         let names = disk.durable.iter().map(|(name, inode)| (name.clone(), *inode)).collect();
@@ -156,9 +75,9 @@ impl From<Image> for Disk {
     fn from(image: Image) -> Self {
         let load = |(inode, saved): (Inode, SavedNode)| {
             let mut durable = Contents::default();
-            saved.blocks.iter().for_each(|(number, block)| durable.write((number * BLOCK_BYTES) as u64, &block.0));
-            durable.set_length(saved.length);
-            let SavedNode { mode, target, length, modified_ns, .. } = saved;
+            let SavedNode { mode, target, length, modified_ns, blocks } = saved;
+            blocks.into_iter().for_each(|(number, block)| durable.write((number * BLOCK_BYTES) as u64, &block.0));
+            durable.set_length(length);
             (inode, Node { mode, target, durable, length, modified_ns, ..Node::default() })
         };
         let names: Names = image.names.into_iter().collect();
@@ -190,6 +109,12 @@ impl Disk {
 
     /// Makes the files in an empty folder. Returns the disk with the inodes that the files got.
     pub fn lay_out(self, folder: &Path) -> io::Result<Self> {
+        self.lay_out_with(folder, &Salvaged::default())
+    }
+
+    /// Works like [`Self::lay_out`], but moves the `salvaged` files into place instead of writing them.
+    #[doc(hidden)]
+    pub fn lay_out_with(self, folder: &Path, salvaged: &Salvaged) -> io::Result<Self> {
         let mut disk = Self::new(fs::metadata(folder)?.ino());
         let Node { mode, ref attributes, .. } = self.nodes[&self.root];
         disk.nodes.entry(disk.root).and_modify(|root| (root.mode, root.attributes) = (mode, attributes.clone()));
@@ -210,7 +135,12 @@ impl Disk {
                     }
                     None => {
                         let node = &self.nodes[inode];
-                        node.lay_out(&path, self.is_directory(*inode))?;
+                        if !salvaged.move_to(*inode, &path)? {
+                            node.create(&path, self.is_directory(*inode))?;
+                        }
+                        if node.target.is_none() {
+                            fs::set_permissions(&path, fs::Permissions::from_mode(node.mode & 0o7777))?;
+                        }
                         let new = fs::symlink_metadata(&path)?.ino();
                         disk.nodes.insert(new, node.clone());
                         made.insert(*inode, (new, path));
@@ -265,23 +195,20 @@ impl Node {
         matches!(FileType::from_raw_mode(self.mode), FileType::Fifo | FileType::Socket)
     }
 
-    fn lay_out(&self, path: &Path, is_directory: bool) -> io::Result<()> {
+    fn create(&self, path: &Path, is_directory: bool) -> io::Result<()> {
         if let Some(target) = &self.target {
-            return symlink(target, path);
-        }
-        if is_directory {
-            fs::create_dir(path)?;
+            symlink(target, path)
+        } else if is_directory {
+            fs::create_dir(path)
         } else if self.is_special() {
-            let kind = FileType::from_raw_mode(self.mode);
-            let mode = Mode::from_raw_mode(self.mode);
-            mknodat(CWD, path, kind, mode, 0)?;
+            Ok(mknodat(CWD, path, FileType::from_raw_mode(self.mode), Mode::from_raw_mode(self.mode), 0)?)
         } else {
             let file = fs::File::create(path)?;
-            file.write_all_at(&self.durable.bytes, 0)?;
-            if self.durable.length > self.durable.bytes.len() as u64 {
-                file.set_len(self.durable.length)?;
+            self.durable.copy_to(&file, 0..self.durable.stored())?;
+            if self.durable.has_implied_zeros() {
+                file.set_len(self.durable.length())?;
             }
+            Ok(())
         }
-        fs::set_permissions(path, fs::Permissions::from_mode(self.mode & 0o7777))
     }
 }

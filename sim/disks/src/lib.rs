@@ -24,10 +24,13 @@
 //! | `describe` | describes pending changes in words |
 //! | `followed` | the interface for simulators that track file changes themselves |
 //! | `image` | converts a disk into a saved image, or into real files |
+//! | `contents` | the bytes of a file |
+//! | `salvage` | reuses real files after a power loss |
 
 #![doc(hidden)]
 
 mod choose;
+mod contents;
 mod describe;
 mod explain;
 mod followed;
@@ -36,18 +39,22 @@ mod lost_files;
 mod model;
 mod other;
 mod per_file;
+mod salvage;
 
 use std::{collections::BTreeMap, ops::Range};
 
 use serde::{Deserialize, Serialize};
 
 pub use choose::{Item, Part, cut};
+pub use contents::Contents;
 pub use explain::{Found, Tree};
 pub use followed::{COMMITTED_AFTER, WRITTEN_AFTER};
-pub use image::{Contents, Image};
+pub use image::Image;
 pub use lost_files::FileLoss;
 pub use model::{DiskModel, Survivors};
 pub use other::{Losses, Lost, OtherLoss, OtherLosses, PowerLoss, Wanted};
+#[doc(hidden)]
+pub use salvage::Salvaged;
 
 /// The number of a file, which names keep when they change.
 pub type Inode = u64;
@@ -280,6 +287,11 @@ impl Disk {
         let Some(node) = self.nodes.get_mut(&inode) else { return };
         let Some((_, Change::Write { offset, bytes, .. })) = node.pending.pop() else { return };
         let end = offset + bytes.len() as u64;
+        // Linux also syncs the length, so an earlier truncation cannot remove these bytes later.
+        let truncates = |(_, change): &(u64, Change)| matches!(change, Change::Length(length) if *length < end);
+        if let Some(last) = node.pending.iter().rposition(truncates) {
+            node.pending.drain(..=last).for_each(|(_, change)| change.apply(&mut node.durable));
+        }
         for (_, change) in &mut node.pending {
             let Change::Write { offset: old_offset, bytes: old, .. } = change else { continue };
             let from = offset.max(*old_offset);

@@ -112,13 +112,19 @@ pub struct Description {
 
 /// The functions of a file, by address. Wrappers are left out, unless the name of one looks like a function's.
 pub fn entries(file: &[u8]) -> Vec<Function> {
-    Elf::parse(file).map(|elf| read(&elf)).unwrap_or_default()
+    Elf::parse(file).map(|elf| read(&elf, None)).unwrap_or_default()
+}
+
+/// The same without the functions of C++ that none of these patterns can match, whose names it need not demangle.
+pub fn entries_for(file: &[u8], patterns: &[impl AsRef<str>]) -> Vec<Function> {
+    let words: Option<Vec<&str>> = patterns.iter().map(|it| pattern::word_in_cpp_symbols(it.as_ref())).collect();
+    Elf::parse(file).map(|elf| read(&elf, words.as_deref())).unwrap_or_default()
 }
 
 /// The same with all that debug information adds. That takes far longer.
 pub fn describe(file: &[u8]) -> Description {
     let Some(elf) = Elf::parse(file) else { return Description::default() };
-    let mut description = Description { functions: read(&elf), inlined: BTreeSet::new() };
+    let mut description = Description { functions: read(&elf, None), inlined: BTreeSet::new() };
     match go::Table::find(&elf) {
         Some(table) => description.inlined = table.inlined(),
         None => dwarf::add(&elf, &mut description),
@@ -128,8 +134,16 @@ pub fn describe(file: &[u8]) -> Description {
     description
 }
 
-fn read(elf: &Elf<'_>) -> Vec<Function> {
+/// With `words`, leaves out the functions of C++ whose symbols contain none of them.
+fn read(elf: &Elf<'_>, words: Option<&[&str]>) -> Vec<Function> {
+    let is_unwanted = |symbol: &&str| {
+        let is_cpp = symbol.starts_with("_Z") && !symbol.contains("17h");
+        is_cpp && words.is_some_and(|words| !words.iter().any(|word| symbol.contains(word)))
+    };
     let entry = |(address, symbols): (u64, Vec<&str>)| {
+        if !symbols.is_empty() && symbols.iter().all(is_unwanted) {
+            return None;
+        }
         let named: Vec<_> = symbols.iter().filter_map(|symbol| names::readable(symbol)).collect();
         let (offset, _) = elf.code_at(address).filter(|_| symbols.is_empty() || !named.is_empty())?;
         Some((address, offset, named))

@@ -29,6 +29,13 @@ fn matcher(pattern: &str) -> impl Fn(&str) -> bool {
     }
 }
 
+/// A word that every symbol of C++ contains if the pattern matches its name. Symbols abbreviate operators and parts of
+/// `std`, and a `*` may stand for those.
+pub(crate) fn word_in_cpp_symbols(pattern: &str) -> Option<&str> {
+    let is_plain = pattern.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == ':');
+    pattern.rsplit("::").next().filter(|_| is_plain && !pattern.contains("std::"))
+}
+
 /// For each function of a file, the name by which a step with this pattern waits for it.
 ///
 /// A plan counts entries, so its pattern must not gain functions. A pattern that is a spelling therefore selects only
@@ -85,6 +92,12 @@ pub fn near<'a>(pattern: &str, names: impl Iterator<Item = &'a str>) -> Vec<&'a 
 mod tests {
     use super::*;
     use crate::names;
+
+    #[test]
+    fn only_a_plain_pattern_rules_out_symbols() {
+        let patterns = ["db::Log::append", "append", "db::*", "db::operator()", "std::allocator::allocator", "a+0x1@f"];
+        assert_eq!(patterns.map(word_in_cpp_symbols), [Some("append"), Some("append"), None, None, None, None]);
+    }
 
     #[test]
     fn a_star_is_any_text_except_in_a_receiver() {

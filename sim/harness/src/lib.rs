@@ -74,6 +74,7 @@ pub mod event;
 pub mod evidence;
 #[doc(hidden)]
 pub mod exit;
+mod experiment;
 #[doc(hidden)]
 pub mod explored;
 #[doc(hidden)]

@@ -5,16 +5,14 @@
 //! the plan many times, and overrides what each power loss drops. It first tries disk models that are safer than the
 //! plan's own, and then restores lost writes for as long as the run still fails in the same way.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, time::Instant};
 
 use crate::{
-    any::AnySystem,
+    any::AnyPlan,
+    experiment::{Answer, Budget, Experiment, InProcess, Rerun, Variant, Why},
     plan::{Nanos, Plan},
-    pool::{auxiliary_runs, interrupt},
-    run::{Outcome, RunOptions, RunStats},
+    pool::{auxiliary_runs, worker::Job},
+    run::{RunOptions, RunStats},
     survival::{DiskModel, Lost, OtherLoss, OtherLosses, PowerLoss},
     system::System,
 };
@@ -81,22 +79,35 @@ pub enum Effort {
 /// `least_safe_model` is the least safe disk model that any of the plan's power losses uses.
 #[doc(hidden)]
 pub fn explain_with<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, effort: Effort) -> Vec<String> {
-    let system = AnySystem::of::<S>();
-    let mut search = LossSearch { system, plan, effort, fingerprint: None, runs_left: RUNS_MAX, is_cut_short: false };
+    let erased = AnyPlan::from_typed(plan);
+    let system = erased.system;
+    let deadline = if let Effort::Until(deadline) = effort { Some(deadline) } else { None };
+    let mut experiment = Experiment::on(InProcess(|job: &Job| {
+        let limit = auxiliary_runs::limit::<S>();
+        let limit = deadline.map_or(limit, |end| end.saturating_duration_since(Instant::now()).min(limit));
+        if auxiliary_runs::needs_worker(system) {
+            let limit = Some(Nanos(limit.as_nanos() as u64));
+            return auxiliary_runs::in_worker(system, job.plan.clone(), job.options.clone(), limit);
+        }
+        S::run_within(plan, &job.options, limit).into()
+    }));
+    experiment.set_deadline(deadline);
 
     // Without overrides, this repeats the original run, and records what each of its power losses dropped.
-    let original = search.run(OtherLosses::new());
+    let Ok(Some(Rerun { done, .. })) = experiment.one(with_losses(&erased, OtherLosses::new())) else {
+        return Vec::new();
+    };
+    let original = done.result;
     if original.losses.is_empty() || !original.verdict.class.is_violation() {
         return Vec::new();
     }
-    if let Effort::Calls(steps_max) = effort {
-        // Assume that each further run takes as many steps as the original one.
-        search.runs_left = search.runs_left.min(steps_max / original.verdict.step.max(1));
-        if search.runs_left < estimated_runs(&original.losses).min(RUNS_MAX - 1) {
-            return vec![LEFT_TO_SHRINK.to_owned()];
-        }
+    let work = if let Effort::Calls(steps_max) = effort { steps_max } else { u64::MAX };
+    // Assume that each further run takes as many steps as the original one.
+    if work / original.verdict.step.max(1) < estimated_runs(&original.losses).min(RUNS_MAX - 1) {
+        return vec![LEFT_TO_SHRINK.to_owned()];
     }
-    search.fingerprint = Some(original.verdict.fingerprint);
+    let experiment = experiment.about(&original).within(Budget { runs: RUNS_MAX - 1, work });
+    let mut search = LossSearch { plan: &erased, experiment, is_cut_short: false };
 
     let reproduction = search.find_safest_model(least_safe_model, original.losses);
     let model = reproduction.model;
@@ -112,7 +123,7 @@ pub fn explain_with<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, effo
         let advice = match effort {
             Effort::Full => "shrink the plan first",
             Effort::Calls(_) => "shrink the plan, or replay it with --smallest-loss",
-            Effort::Until(_) if search.time_left().is_zero() => "replay the plan with --smallest-loss",
+            Effort::Until(deadline) if Instant::now() >= deadline => "replay the plan with --smallest-loss",
             Effort::Until(_) => "a plan with a shorter `time` has fewer writes to search",
         };
         lines.push(format!("the search ended early, so a smaller set may be enough; {advice}"));
@@ -127,16 +138,15 @@ fn estimated_runs(power_losses: &[PowerLoss]) -> u64 {
     ATTEMPTS_PER_MODEL + 2 * halvings.sum::<u64>()
 }
 
-/// Reruns a failing plan with different outcomes for its power losses, and tracks the remaining budget.
-struct LossSearch<'a, S: System> {
-    plan: &'a Plan<S>,
-    system: &'static AnySystem,
-    effort: Effort,
-    /// The fingerprint that a run must have to count as the same failure. It is `None` until the first run has ended.
-    fingerprint: Option<String>,
-    /// The number of runs that the search may still start.
-    runs_left: u64,
-    /// Whether the search ran out of runs or time, or was interrupted, so that its result may not be minimal.
+fn with_losses(plan: &AnyPlan, overrides: OtherLosses) -> Variant {
+    Variant::with_options(plan, RunOptions { losses: Some(overrides), ..RunOptions::default() })
+}
+
+/// Reruns a failing plan with different outcomes for its power losses.
+struct LossSearch<'a> {
+    plan: &'a AnyPlan,
+    experiment: Experiment<'a>,
+    /// Whether some attempt got no answer, so that the result may not be minimal.
     is_cut_short: bool,
 }
 
@@ -150,44 +160,16 @@ struct Reproduction {
     power_losses: Vec<PowerLoss>,
 }
 
-impl<S: System> LossSearch<'_, S> {
-    /// Runs the plan with `overrides` for what its power losses drop, and charges the run to the budget.
-    fn run(&mut self, overrides: OtherLosses) -> Outcome {
-        self.runs_left -= 1;
-        let options = RunOptions { losses: Some(overrides), ..RunOptions::default() };
-        if !auxiliary_runs::needs_worker(self.system) {
-            return S::run_within(self.plan, &options, self.time_left());
-        }
-        let limit = Nanos(self.time_left().as_nanos() as u64);
-        auxiliary_runs::in_worker(self.system, self.plan.to_string(), options, Some(limit)).into()
-    }
-
-    /// Returns the real time that the next run may take.
-    fn time_left(&self) -> Duration {
-        let limit = auxiliary_runs::limit::<S>();
-        match self.effort {
-            Effort::Until(deadline) => deadline.saturating_duration_since(Instant::now()).min(limit),
-            Effort::Full | Effort::Calls(_) => limit,
-        }
-    }
-
+impl LossSearch<'_> {
     /// Runs the plan with `overrides` for what its power losses drop. Returns the run's power losses if it reproduces
-    /// the original failure, and `None` if it does not or if the budget is used up.
+    /// the original failure.
     fn try_reproduce(&mut self, overrides: &OtherLosses) -> Option<Vec<PowerLoss>> {
-        if interrupt::happened() || self.time_left().is_zero() {
-            self.runs_left = 0;
+        match self.experiment.one(with_losses(self.plan, overrides.clone())).ok().flatten() {
+            Some(Rerun { answer: Answer::Same, done, .. }) => return Some(done.result.losses),
+            None | Some(Rerun { answer: Answer::Unknown(Why::Host | Why::NoVerdict), .. }) => self.is_cut_short = true,
+            Some(_) => {}
         }
-        if self.runs_left == 0 {
-            self.is_cut_short = true;
-            return None;
-        }
-
-        let outcome = self.run(overrides.clone());
-        if self.time_left().is_zero() {
-            self.is_cut_short = true;
-        }
-        let is_same_failure = Some(outcome.verdict.fingerprint) == self.fingerprint;
-        is_same_failure.then_some(outcome.losses)
+        None
     }
 
     /// Returns a reproduction of the failure under the safest possible disk model. It tries random sets of lost writes

@@ -5,7 +5,9 @@
 
 pub mod progress;
 
-use std::sync::OnceLock;
+use std::{collections::BTreeSet, sync::OnceLock};
+
+use parking_lot::Mutex;
 
 /// Shows notices to the user.
 pub(crate) trait Listener: Sync {
@@ -24,6 +26,14 @@ pub(crate) fn listen(listener: &'static dyn Listener) {
 /// Gives the user a hint.
 pub fn hint(text: &str) {
     note(&format!("hint: {text}"));
+}
+
+/// Gives the user a hint, unless this command has already given it.
+pub(crate) fn hint_once(text: &'static str) {
+    static GIVEN: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    if GIVEN.lock().insert(text) {
+        hint(text);
+    }
 }
 
 /// Shows lines such as a warning or a worker's log.

@@ -21,6 +21,8 @@
 
 pub mod activity;
 pub mod auxiliary_runs;
+pub(crate) mod capacity;
+pub mod disks;
 pub mod interrupt;
 mod process;
 pub mod provisional;
@@ -42,8 +44,9 @@ use std::{
 
 use signal_hook::consts::SIGKILL;
 
+pub(crate) use self::process::Worker;
 use self::{
-    process::Worker,
+    disks::StateFile,
     repetition::{have_same_verdict, reconcile, reconcile_with_hashed},
 };
 use crate::{
@@ -53,7 +56,7 @@ use crate::{
     report::{RunHistory, blame::Blame, related_operations},
     result::RunResult,
     run::{DISK_SPACE, RUN_TIMEOUT},
-    verdict::Class,
+    verdict::{Class, Verdict},
 };
 
 /// The pool replaces a worker process whose resident memory exceeds this after a run.
@@ -112,6 +115,8 @@ pub struct Pool {
     pub leak_entropy: bool,
     /// Whether the second run of a failure, which checks that it reproduces, also collects the data for an HTML report.
     pub collect_report: bool,
+    /// Whether a failing run leaves its disks in a file, because the command may save them.
+    pub keeps_disks: bool,
     /// Another build of Reenact to start as the workers, for `compare` and `confirm`. `None` uses this one.
     pub other_executable: Option<&'static Path>,
     /// Selects the lines of standard error to print if `forward_stderr` is set. `None` prints all of them.
@@ -150,6 +155,8 @@ pub struct FinishedJob {
     pub(crate) whole_plan: Option<String>,
     /// The client operations that are involved in the violation, as lines for the text report.
     pub(crate) involved_operations: Vec<String>,
+    /// The disks at the failure, if the system hands them over as a file.
+    pub(crate) state_file: Option<StateFile>,
     /// Whether the worker died of a SIGKILL that the pool did not send, for example from the OOM killer.
     is_killed: bool,
 }
@@ -175,6 +182,7 @@ impl FinishedJob {
             cut: None,
             whole_plan: None,
             involved_operations,
+            state_file: None,
             is_killed: false,
         }
     }
@@ -205,6 +213,7 @@ impl Pool {
             forward_stderr: false,
             leak_entropy: false,
             collect_report: false,
+            keeps_disks: false,
             other_executable: None,
             log_filter: None,
             deadline: None,
@@ -322,7 +331,7 @@ impl Pool {
     /// Runs a job. If it fails and `confirm_failures` is set, or if it is picked for a determinism check, runs it again
     /// in a fresh process and compares the results. Returns `None` if the pool was stopped, unless a `search` has
     /// already seen a violation.
-    fn run_job(
+    pub(crate) fn run_job(
         &self,
         worker: &mut Option<Worker>,
         job: &Job,
@@ -334,7 +343,7 @@ impl Pool {
         if is_spot_checked {
             job.options.without_hash = false;
         }
-        let Some(first) = self.run_retrying_if_killed(worker, &job, stop)? else { return Ok(None) };
+        let Some(first) = self.run_keeping_disks(worker, &job, stop)? else { return Ok(None) };
         if first.is_unconfirmed {
             return Ok(search.map(|_| first));
         }
@@ -404,6 +413,22 @@ impl Pool {
         Ok(())
     }
 
+    /// Runs a job for the first time. Only this run leaves its disks, because it may never fail again.
+    fn run_keeping_disks(
+        &self,
+        worker: &mut Option<Worker>,
+        job: &Job,
+        stop: &AtomicBool,
+    ) -> std::io::Result<Option<FinishedJob>> {
+        // Without a temporary directory, the verdict still counts.
+        let create = || tempfile::Builder::new().prefix("reenact-disks-").tempdir().ok();
+        let directory = (self.keeps_disks && self.system.needs_system_file).then(create).flatten();
+        let job = Job { disks_directory: directory.as_ref().map(|it| it.path().to_owned()), ..job.clone() };
+        let Some(mut done) = self.run_retrying_if_killed(worker, &job, stop)? else { return Ok(None) };
+        done.state_file = done.result.state_file.take().zip(directory).map(|(path, it)| StateFile::new(path, it));
+        Ok(Some(done))
+    }
+
     /// Runs a job in a worker, and retries once if another program kills that worker. Returns `None` if the pool was
     /// stopped.
     fn run_retrying_if_killed(
@@ -443,12 +468,14 @@ impl Pool {
         worker.send(&self.adapt_to_worker(job));
 
         let grace_period = (self.run_timeout / 10).clamp(GRACE_PERIOD_MIN, GRACE_PERIOD_MAX);
-        let kill_at = Instant::now() + self.run_timeout + grace_period;
+        let end_of_run = || Instant::now() + self.run_timeout + grace_period;
+        let mut kill_at = end_of_run();
         let mut violation = None;
         loop {
             let time_left = kill_at.saturating_duration_since(Instant::now());
             match worker.stdout_lines.recv_timeout(time_left.min(STOP_POLL_INTERVAL)) {
                 Ok(ref line) if let Some(text) = line.strip_prefix(activity::PREFIX) => activity::set(text),
+                Ok(ref line) if line == activity::NEXT_RUN => kill_at = end_of_run(),
                 Ok(ref line) if let Some(result) = provisional::parse(line) => violation = violation.or(Some(result)),
                 Ok(line) => match serde_json::from_str::<Reply>(&line) {
                     Ok(reply) if reply.number == job.number => return Ok(Some(accept_reply(reply, worker, slot))),
@@ -522,6 +549,12 @@ fn describe_worker_death(status: Option<&ExitStatus>, stderr: &str) -> String {
         ""
     };
     format!("{reason}the worker process died: {status_text}")
+}
+
+/// Whether a run has no verdict because of the host, so that another attempt may have one.
+pub(crate) fn is_ended_by_host(verdict: &Verdict) -> bool {
+    let check = verdict.check.as_str();
+    verdict.class == Class::Harness && (check == WORKER_LOST || REAL_TIME_LIMIT_CHECKS.contains(&check))
 }
 
 /// Whether the pool treats a verdict class as a failure: a violation, or a run without a verdict (`harness`). After

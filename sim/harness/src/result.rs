@@ -79,6 +79,10 @@ pub struct RunResult {
     /// if the system has no such command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
+    /// The file that has the state instead, on its way from a run to the pool.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state_file: Option<std::path::PathBuf>,
     /// The writes that each power loss dropped. Empty unless [`RunOptions::losses`](crate::RunOptions::losses) is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<PowerLoss>,
@@ -232,6 +236,11 @@ impl RunResult {
     /// Returns the fault that most likely damaged a file, judging from this run alone.
     pub(crate) fn likeliest_damage(&self) -> Option<&FileDamage> {
         self.story.as_ref()?.file_damages.iter().find(|damage| damage.is_suspect)
+    }
+
+    /// Returns the cause that this run alone suggests.
+    pub(crate) fn guessed_cause(&self) -> Option<&Cause> {
+        self.likeliest_damage()?.cause.as_ref()
     }
 
     /// Returns the step that experiments confirmed as the failure's cause.

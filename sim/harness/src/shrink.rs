@@ -58,23 +58,28 @@ pub struct Attempt<S: System> {
     /// The simplified plan, with the seed to try.
     pub plan: Plan<S>,
     /// The index of this simplification in the list that `Search::reductions` returned.
-    reduction_index: usize,
+    pub(crate) reduction_index: usize,
 }
 
 /// One way to simplify a plan during shrinking. It becomes one [`Attempt`] for each seed that is tried.
-struct Reduction<S: System> {
+struct Reduction<'a, S: System> {
     /// The change, for the progress message.
     description: String,
-    /// The plan after the change.
-    plan: Plan<S>,
-    /// Whether the change removes exactly one step.
-    is_single_step: bool,
+    /// Builds the plan after the change. A long plan has thousands of simplifications, and few of them ever run.
+    build: Box<dyn FnOnce() -> Plan<S> + 'a>,
+    /// The number of steps that the change removes.
+    removed_steps: usize,
 }
 
-impl<S: System> Reduction<S> {
-    /// Creates a simplification that is not the removal of a single step.
-    fn new(description: impl Into<String>, plan: Plan<S>) -> Self {
-        Reduction { description: description.into(), plan, is_single_step: false }
+impl<'a, S: System> Reduction<'a, S> {
+    /// Creates a simplification that applies `edit` to a copy of `plan`, and removes no step.
+    fn new(description: impl Into<String>, plan: &'a Plan<S>, edit: impl FnOnce(&mut Plan<S>) + 'a) -> Self {
+        let build = move || {
+            let mut plan = plan.clone();
+            edit(&mut plan);
+            plan
+        };
+        Reduction { description: description.into(), build: Box::new(build), removed_steps: 0 }
     }
 }
 
@@ -130,6 +135,10 @@ impl<'a, S: System> Search<'a, S> {
         &self.best
     }
 
+    pub(crate) fn is_finished(&self) -> bool {
+        self.round >= ROUNDS.len()
+    }
+
     pub(crate) fn is_in_last_round(&self) -> bool {
         self.round + 1 >= ROUNDS.len()
     }
@@ -139,8 +148,8 @@ impl<'a, S: System> Search<'a, S> {
     /// Then call [`Search::adopt`] with the first attempt that fails in the same way, or [`Search::reject`] if none
     /// does.
     pub fn attempts(&mut self) -> Vec<Attempt<S>> {
-        while let Some(round) = ROUNDS.get(self.round) {
-            let attempts = self.attempts_for_round(round);
+        while !self.is_finished() {
+            let attempts: Vec<_> = self.untried(true).chain(self.untried(false)).collect();
             if !attempts.is_empty() {
                 return attempts;
             }
@@ -177,57 +186,54 @@ impl<'a, S: System> Search<'a, S> {
         self.has_improved = false;
     }
 
-    /// Returns the plans to run in `round`, a stage of shrinking. They combine each untried simplification that belongs
-    /// in that stage with each of the stage's seeds.
-    fn attempts_for_round(&self, round: &Round) -> Vec<Attempt<S>> {
-        let seeds = round.seeds(self.best.seed);
-        let mut attempts = Vec::new();
-        for (reduction_index, reduction) in self.reductions().into_iter().enumerate().skip(self.next_reduction) {
-            if !self.belongs_in_round(&reduction, round) {
-                continue;
-            }
-            for &seed in &seeds {
-                let plan = Plan { seed, ..reduction.plan.clone() };
-                attempts.push(Attempt { what: reduction.description.clone(), plan, reduction_index });
-            }
-        }
-        attempts
+    /// Builds the plans that the current pass has not tried, one by one: those that remove steps, or else the others.
+    /// Each simplification comes with each seed of the round.
+    pub(crate) fn untried(&self, removes_steps: bool) -> impl Iterator<Item = Attempt<S>> {
+        let round = &ROUNDS[self.round];
+        let untried = self.reductions().into_iter().enumerate().skip(self.next_reduction);
+        untried
+            .filter(move |(_, it)| (it.removed_steps > 0) == removes_steps && self.belongs_in_round(it, round))
+            .map(|(index, reduction)| (index, reduction.description, (reduction.build)()))
+            .filter(|(_, _, plan)| self.is_worth_running(plan))
+            .flat_map(move |(reduction_index, what, plan)| {
+                let attempt =
+                    move |seed| Attempt { what: what.clone(), plan: Plan { seed, ..plan.clone() }, reduction_index };
+                round.seeds(self.best.seed).into_iter().map(attempt)
+            })
     }
 
     /// Whether `round`, a stage of shrinking, should try this simplification of the plan. The stages that use more
     /// seeds try fewer kinds of simplifications.
-    fn belongs_in_round(&self, reduction: &Reduction<S>, round: &Round) -> bool {
-        if round.only_single_steps && !reduction.is_single_step {
+    fn belongs_in_round(&self, reduction: &Reduction<'_, S>, round: &Round) -> bool {
+        if round.only_single_steps && reduction.removed_steps != 1 {
             return false;
         }
         if S::NEEDS_SYSTEM_FILE {
             // Without any steps, other seeds could only find a different failure, one that needs no fault.
-            if round.only_single_steps && reduction.plan.steps.is_empty() {
+            if round.only_single_steps && reduction.removed_steps == self.best.steps.len() {
                 return false;
             }
             // Other seeds are worth their expensive runs only for removing steps.
-            if round.other_seeds > 0 && reduction.plan.steps.len() == self.best.steps.len() {
+            if round.other_seeds > 0 && reduction.removed_steps == 0 {
                 return false;
             }
         }
         true
     }
 
-    /// Returns all valid simplifications of the smallest failing plan so far, most promising first. It omits those that
-    /// lead back to an earlier plan.
-    fn reductions(&self) -> Vec<Reduction<S>> {
+    /// Returns all simplifications of the smallest failing plan so far, most promising first.
+    fn reductions(&self) -> Vec<Reduction<'_, S>> {
         let mut reductions = steps::removals(&self.best);
         reductions.extend(settings::reductions(&self.best));
         reductions.extend(steps::field_simplifications(&self.best, &self.kept_fields));
         reductions.extend(times::reductions(&self.best));
-
-        reductions.retain(|reduction| {
-            let plan = &reduction.plan;
-            let is_new = !self.seen.contains(&Plan { seed: 0, ..plan.clone() });
-            // The parser rejects plans that refer to a removed process, or that have a number outside its range.
-            let is_valid = || Plan::<S>::parse(&plan.to_string(), self.vocabulary).is_ok();
-            is_new && S::may_shrink(&self.original, plan) && is_valid()
-        });
         reductions
+    }
+
+    /// Whether a simplified plan is valid, and does not lead back to an earlier one.
+    fn is_worth_running(&self, plan: &Plan<S>) -> bool {
+        let is_new = !self.seen.contains(&Plan { seed: 0, ..plan.clone() });
+        // The parser rejects plans that refer to a removed process, or that have a number outside its range.
+        is_new && S::may_shrink(&self.original, plan) && Plan::<S>::parse(&plan.to_string(), self.vocabulary).is_ok()
     }
 }

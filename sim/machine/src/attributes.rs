@@ -1,9 +1,11 @@
 //! Preserves the extended attributes of files across a power loss.
 //!
-//! The shim stores each file's attributes in a side file that is named after its inode. A power loss recreates all
-//! files with new inodes, so the side files must be renamed to match.
+//! The shim stores each file's attributes in a side file that is named after its inode. A power loss can give
+//! files new inodes, so the side files must be renamed to match.
 
 use std::{fs, io, path::Path};
+
+use disks::Salvaged;
 
 use crate::{
     disk::Disk,
@@ -12,7 +14,7 @@ use crate::{
 
 /// Writes the files of the disk model `disk` to the real `directory`, as [`Disk::lay_out`] does, and moves their
 /// extended attributes from the old inodes to the new ones. Returns the disk with the new inodes.
-pub fn lay_out(mut disk: Disk, directory: &Path) -> io::Result<Disk> {
+pub fn lay_out(mut disk: Disk, directory: &Path, salvaged: &Salvaged) -> io::Result<Disk> {
     fs::create_dir_all(ATTRIBUTES)?;
     for entry in fs::read_dir(ATTRIBUTES)? {
         let entry = entry?;
@@ -26,7 +28,7 @@ pub fn lay_out(mut disk: Disk, directory: &Path) -> io::Result<Disk> {
         }
     }
 
-    let disk = disk.lay_out(directory)?;
+    let disk = disk.lay_out_with(directory, salvaged)?;
     for (inode, attributes) in disk.attributes() {
         fs::write(format!("{ATTRIBUTES}/{}", user::file(inode, true)), attributes)?;
     }

@@ -146,7 +146,11 @@ impl BreakpointSelector {
     /// Returns a breakpoint for each function in `file` that matches a pattern or whose entries are counted, and
     /// appends its description to `self.points`. The caller must add `file` to `self.files` next.
     fn choose_points(&mut self, file: &CodeFile, contents: &[u8]) -> Vec<Point> {
-        let mut functions = functions::entries(contents);
+        let mut functions = if file.is_counted {
+            functions::entries(contents)
+        } else {
+            functions::entries_for(contents, &self.patterns)
+        };
         retain_breakable(&mut functions, contents);
         functions.sort_by_key(|function| function.offset);
 

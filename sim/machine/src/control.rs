@@ -10,13 +10,14 @@
 use std::{
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
     process::{Child, ChildStdout, Command, ExitCode, ExitStatus, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
 use rustix::event::{PollFd, PollFlags, poll};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{ErrorContext, MachineError, isolate, needs, progress, root::disk_layers};
+use crate::{Attachment, ErrorContext, MachineError, isolate, needs, progress, root::disk_layers};
 
 /// How often the parent checks whether the user interrupted the command, while it waits for an isolated process.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -82,8 +83,16 @@ pub fn set_role(command: &mut Command, role: Role) {
 ///
 /// In that process, [`role`] returns [`Role::Control`]. It reads the job from standard input, and calls [`answer`].
 pub fn run_isolated(job: &str, arguments: &[&str]) -> Result<String, MachineError> {
-    let response = exchange(&[job.as_bytes()], arguments, Watcher::NONE)?;
+    let Output { text: mut response, attachment } = exchange(job, &[], arguments, Watcher::NONE)?;
+    attachment.write_to(&mut response).context("read from the isolated process")?;
     Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+/// The output of an isolated process.
+struct Output {
+    /// It ends with the response's first zero byte, if there is one.
+    text: Vec<u8>,
+    attachment: Attachment,
 }
 
 /// Callbacks with which a parent shows the progress of an isolated process, and cancels it.
@@ -106,7 +115,7 @@ impl Watcher {
 
     /// Reads the child's standard output to the end, and returns it without the progress lines, which go to the
     /// callback. Kills the child and fails if the user interrupts the command before the response begins.
-    fn read_output(self, child: &mut Child) -> io::Result<Vec<u8>> {
+    fn read_output(self, child: &mut Child) -> io::Result<Output> {
         let mut pipe = BufReader::new(child.stdout.take().expect("standard output is a pipe"));
         let mut output = Vec::new();
         while !output.ends_with(RESPONSE_MARKER.as_bytes()) {
@@ -128,8 +137,8 @@ impl Watcher {
                 None => output.append(&mut line),
             }
         }
-        pipe.read_to_end(&mut output)?;
-        Ok(output)
+        pipe.read_until(0, &mut output)?;
+        Ok(Output { text: output, attachment: Attachment::read(&mut pipe)? })
     }
 }
 
@@ -138,9 +147,14 @@ fn is_readable_within(pipe: &ChildStdout, timeout: Duration) -> bool {
     matches!(poll(&mut [PollFd::new(pipe, PollFlags::IN)], timeout.try_into().ok().as_ref()), Ok(1..))
 }
 
-/// Starts an isolated process, writes the parts of `request` to its standard input, and waits for it to exit. Returns
+/// Starts an isolated process, writes `request` and `attached` to its input, and waits for it to exit. Returns
 /// everything that it printed after [`RESPONSE_MARKER`].
-fn exchange(request: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<Vec<u8>, MachineError> {
+fn exchange(
+    request: &str,
+    attached: &[Attachment],
+    arguments: &[&str],
+    watcher: Watcher,
+) -> Result<Output, MachineError> {
     let mut command = Command::new("/proc/self/exe");
     set_role(&mut command, Role::Control);
     // The process keeps the disk models in its heap, and forks for each command. Huge pages make both cheaper.
@@ -148,14 +162,16 @@ fn exchange(request: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<V
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
     isolate::isolate(&mut command);
 
-    let (mut status, mut output) = run_to_exit(&mut command, request, watcher)?;
+    let (mut status, mut output) = run_to_exit(&mut command, request, attached, watcher)?;
     if status.code() == Some(RESTART_STATUS) {
-        (status, output) = run_to_exit(command.env(ROLE_VARIABLE, CONTROL_WITH_COUNTER), request, watcher)?;
+        (status, output) = run_to_exit(command.env(ROLE_VARIABLE, CONTROL_WITH_COUNTER), request, attached, watcher)?;
     }
-    match memchr::memmem::find(&output, RESPONSE_MARKER.as_bytes()) {
-        Some(marker_start) if status.success() => Ok(output.split_off(marker_start + RESPONSE_MARKER.len())),
+    match memchr::memmem::find(&output.text, RESPONSE_MARKER.as_bytes()) {
+        Some(marker_start) if status.success() => {
+            Ok(Output { text: output.text.split_off(marker_start + RESPONSE_MARKER.len()), ..output })
+        }
         _ => {
-            let text = String::from_utf8_lossy(&output);
+            let text = String::from_utf8_lossy(&output.text);
             let source = io::Error::other(format!("it ended with {status} and printed `{text}`"));
             Err(MachineError { action: "the isolated process failed".to_owned(), source })
         }
@@ -165,14 +181,16 @@ fn exchange(request: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<V
 /// Runs an isolated process with `request` as its input, and returns its exit status and output.
 fn run_to_exit(
     command: &mut Command,
-    request: &[&[u8]],
+    request: &str,
+    attached: &[Attachment],
     watcher: Watcher,
-) -> Result<(ExitStatus, Vec<u8>), MachineError> {
+) -> Result<(ExitStatus, Output), MachineError> {
     let mut child = command.spawn().map_err(spawn_error)?;
 
     if let Some(mut stdin) = child.stdin.take() {
         // If the process exits early, its exit status says more than the broken pipe.
-        let _ = request.iter().try_for_each(|part| stdin.write_all(part));
+        let _ = stdin.write_all(request.as_bytes());
+        let _ = attached.iter().try_for_each(|part| part.write_to(&mut stdin));
     }
     let output = watcher.read_output(&mut child).context("read from the isolated process")?;
     let status = child.wait().context("read from the isolated process")?;
@@ -212,15 +230,25 @@ pub fn ask_watched<T: DeserializeOwned>(
     arguments: &[&str],
     watcher: Watcher,
 ) -> Result<(T, Vec<u8>), String> {
+    let attached: Vec<Attachment> = bytes.iter().map(|part| Arc::new(part.to_vec()).into()).collect();
+    let (response, attachment) = ask_attached(request, &attached, arguments, watcher)?;
+    Ok((response, attachment.to_vec().map_err(|error| error.to_string())?))
+}
+
+/// Works like [`ask_watched`], but large attachments stay out of this process's memory.
+#[doc(hidden)]
+pub fn ask_attached<T: DeserializeOwned>(
+    request: &impl Serialize,
+    attached: &[Attachment],
+    arguments: &[&str],
+    watcher: Watcher,
+) -> Result<(T, Attachment), String> {
     let request_line = serde_json::to_string(request).expect("a request is plain data") + "\n";
-    let request_parts = [&[request_line.as_bytes()], bytes].concat();
-    let mut json = exchange(&request_parts, arguments, watcher).map_err(|error| error.to_string())?;
+    let Output { text: mut json, attachment } =
+        exchange(&request_line, attached, arguments, watcher).map_err(|error| error.to_string())?;
 
     // JSON contains no zero byte, so the first one separates it from the attached bytes.
-    let attachment = match memchr::memchr(0, &json) {
-        Some(separator) => json.split_off(separator).split_off(1),
-        None => Vec::new(),
-    };
+    json.pop_if(|byte| *byte == 0);
     let response = serde_json::from_slice(&json)
         .map_err(|error| format!("the isolated process answered `{}`: {error}", String::from_utf8_lossy(&json)))?;
     Ok((response, attachment))
@@ -238,8 +266,7 @@ pub fn attached(length: usize) -> io::Result<Vec<u8>> {
 pub fn serve<Q: DeserializeOwned, A: Serialize>(work: impl FnOnce(Q) -> A) -> ExitCode {
     let line = io::stdin().lock().lines().next().and_then(Result::ok).unwrap_or_default();
     let Ok(request) = serde_json::from_str(&line) else { return ExitCode::FAILURE };
-    // A response may contain whole disks, so speed matters. With a plain `Vec` as the writer, the compiler would reuse
-    // the serializer that was instantiated in `harness`, which is not optimised.
+    // With a plain `Vec` as the writer, the compiler would reuse the serializer of `harness`, which is not optimised.
     let mut json = io::Cursor::new(Vec::new());
     serde_json::to_writer(&mut json, &work(request)).expect("an answer is plain data");
     respond_and_exit(&[json.get_ref()])

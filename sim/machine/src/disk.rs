@@ -37,7 +37,7 @@ pub struct Loss {
     /// For each change that was not yet durable, whether it survived.
     pub kept: Vec<bool>,
     /// The disk before the power loss.
-    before: Disk,
+    pub(crate) before: Disk,
     /// The changes that were not yet durable.
     pending: Vec<Item>,
 }

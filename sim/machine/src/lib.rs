@@ -26,6 +26,7 @@
 //! | [`native`] | runs programs on the real kernel, for benchmarks, builds and inspecting a disk |
 //! | [`needs`] | probes the host for the features that a run requires, and suggests remedies |
 //! | `control` | starts the isolated process, sends it a request and reads its response |
+//! | `attachment` | the raw bytes of a request or response, such as a disk |
 //! | `program` | describes a program, and starts it on a machine |
 //! | `inject` | loads the shim into each new program |
 //! | `memory` | gives the harness access to the kernel model, and passes the turn to and from programs |
@@ -49,6 +50,7 @@
 
 #![doc(hidden)]
 
+mod attachment;
 mod attributes;
 mod boot;
 mod breakpoints;
@@ -82,6 +84,12 @@ use std::io;
 
 pub use shim::{CALLS, Call, Support, kernel};
 
+#[doc(hidden)]
+pub use self::{
+    attachment::Attachment,
+    control::ask_attached,
+    workspace::{Bytecode, Survey},
+};
 pub use self::{
     boot::{Boot, BootOptions, Ended, Machine},
     control::{
@@ -93,8 +101,6 @@ pub use self::{
     root::accounts::users,
     workspace::{Shell, Workspace},
 };
-#[doc(hidden)]
-pub use workspace::{Bytecode, Survey};
 
 /// The directory in which programs see their machine's simulated disk.
 pub const DISK: &str = "/disk";

@@ -287,6 +287,13 @@ impl Memory {
         Ok(())
     }
 
+    /// Makes the kernel model forget what a file went through before a power loss.
+    pub(crate) fn reset_file(&mut self, inode: u64) {
+        self.files().reset(inode);
+        // SAFETY: the mapping is valid, and no program is running.
+        unsafe { &mut (*self.layout()).extents }.truncate(inode, 0);
+    }
+
     /// Makes the shim log every system call as a line of text, which the harness appends to `file`. Returns the shared
     /// transcript, so that the caller can configure it.
     pub fn transcribe(&mut self, file: File) -> &mut Transcript {

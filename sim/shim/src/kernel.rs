@@ -346,7 +346,8 @@ impl Files {
     }
 
     /// Returns whether a file has had a writable shared mapping since its machine booted.
-    pub(crate) fn was_mapped_writable(&self, inode: u64) -> bool {
+    #[doc(hidden)]
+    pub fn was_mapped_writable(&self, inode: u64) -> bool {
         inode < self.inodes_used && self.was_mapped_writable[inode as usize]
     }
 
@@ -384,6 +385,16 @@ impl Files {
     pub fn reserve_at_most(&mut self, inode: u64, length: u64) {
         if self.reserved(inode) > length {
             self.reserve(inode, length.next_multiple_of(crate::abi::PAGE_SIZE as u64));
+        }
+    }
+
+    /// Resets a file that was never mapped writable to unchanged, for a new boot of its machine.
+    #[doc(hidden)]
+    pub fn reset(&mut self, inode: u64) {
+        if inode < self.inodes_used {
+            let index = inode as usize;
+            self.metadata[index] = File::default();
+            (self.reserved_bytes[index], self.accessed_ns[index], self.is_dirty[index]) = (0, 0, false);
         }
     }
 

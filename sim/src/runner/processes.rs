@@ -55,7 +55,8 @@ where
     Fut: Future + Send + 'static,
     Fut::Output: Into<Exit>,
 {
-    let (place, has_all_checks) = (Location::caller(), options.without_checks.is_empty());
+    let (place, has_all_checks) =
+        (Location::caller(), options.without_checks.is_empty() && !plan.knobs.disables_checks());
     crate::run::run(plan, options, &RunConfig::of(plan), move |run: Run<S>| {
         phases(Arc::new(Processes { runner: Runner::new(&run), main, place, has_all_checks }))
     })

@@ -21,11 +21,10 @@ use std::{
 
 use harness::cache::{SIZE, size};
 use machine::{
-    BootOptions, Snapshot,
+    Attachment, BootOptions, Snapshot,
     cluster::{Cluster, Inputs},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use xxhash_rust::xxh3::xxh3_128;
 
 use self::store::Store;
 use super::{IsolatedRequest, RunError, parts::assertions};
@@ -50,7 +49,7 @@ pub(super) struct CachedRequest<'a> {
     pub here: &'a [PathBuf],
     pub request: &'a IsolatedRequest,
     /// The raw bytes that are sent after the request's JSON, such as the disks that `once` prepared.
-    pub attached: &'a [&'a [u8]],
+    pub attached: &'a [Attachment],
     /// The real time that computing the response may take.
     pub limit: Duration,
 }
@@ -63,18 +62,20 @@ impl CachedRequest<'_> {
     pub fn get_or_compute<T: Serialize + DeserializeOwned>(
         &self,
         identity: &impl Serialize,
-    ) -> Result<(T, Vec<u8>), RunError> {
+    ) -> Result<(T, Attachment), RunError> {
         let compute = || {
-            machine::ask_watched::<Cacheable<T>>(self.request, self.attached, &[], super::PROGRESS_WATCHER)
+            machine::ask_attached::<Cacheable<T>>(self.request, self.attached, &[], super::PROGRESS_WATCHER)
                 .map_err(RunError::IsolatedProcess)
         };
-        let cache = Store::open().and_then(|store| Some((store, self.host_snapshot()?)));
-        let Some((store, snapshot)) = cache else {
+        let cache = Store::open().and_then(|store| {
+            let snapshot = self.host_snapshot()?;
+            Some((store, self.key(identity, &snapshot)?, snapshot))
+        });
+        let Some((store, key, snapshot)) = cache else {
             let (response, bytes) = compute()?;
             return Ok((response.value, bytes));
         };
 
-        let key = self.key(identity, &snapshot);
         // Workers start together and need the same entry. One of them computes it, while the others wait and load it.
         let _lock = store.lock(&key, self.limit / LOCK_WAIT_DIVISOR);
         if let Some((Cacheable { value, inputs: Some(inputs) }, bytes)) = store.load(&key)
@@ -93,7 +94,7 @@ impl CachedRequest<'_> {
 
     /// Returns the file name of the cache entry. It is a hash, because the request and the variables can contain
     /// secrets.
-    fn key(&self, identity: &impl Serialize, snapshot: &Snapshot) -> String {
+    fn key(&self, identity: &impl Serialize, snapshot: &Snapshot) -> Option<String> {
         // Command clients inherit the `REENACT_` variables. The listing of `/here` is left out, because the entry's
         // `Inputs` cover it wherever it matters.
         let is_input =
@@ -102,9 +103,9 @@ impl CachedRequest<'_> {
             secrets::process_environment().into_iter().filter(|(name, _)| is_input(name)).collect();
         // If the project is below `/tmp`, the machines have a link at its real path, so programs can see that path.
         let directory = format!("{:?}", fs::canonicalize(&self.system.directory).ok());
-        let attached_hashes: Vec<u128> = self.attached.iter().map(|bytes| xxh3_128(bytes)).collect();
+        let attached_hashes: Vec<u128> = self.attached.iter().map(|bytes| bytes.hash().ok()).collect::<Option<_>>()?;
 
-        entry_name(&(identity, attached_hashes, variables, directory, &snapshot.hash))
+        Some(entry_name(&(identity, attached_hashes, variables, directory, &snapshot.hash)))
     }
 
     /// Hashes the parts of the host that affect a run although no program looks them up, including everything that is
@@ -143,8 +144,8 @@ impl CachedRequest<'_> {
 /// the command. Without a cache, each process computes the value itself.
 pub(super) fn share<T: Serialize + DeserializeOwned, E>(
     identity: &impl Serialize,
-    compute: impl FnOnce() -> Result<(T, Vec<u8>), E>,
-) -> Result<(T, Vec<u8>), E> {
+    compute: impl FnOnce() -> Result<(T, Attachment), E>,
+) -> Result<(T, Attachment), E> {
     let Some(store) = Store::open() else { return compute() };
     let key = entry_name(identity);
     let _lock = store.lock(&key, Duration::MAX);

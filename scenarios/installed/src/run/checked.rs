@@ -21,7 +21,9 @@ use super::{
     Job,
     controls::{sweeps, watchdogs::ExitDuringHold},
     core::{Phase, Stop, SuspectedMistake, fail},
-    enter, failures, jump_counter,
+    enter, failures,
+    final_disks::Destination,
+    jump_counter,
     parts::servers::ServerFailure,
     resolve_plan,
     script::{self, ScriptInputs, evidence::Releases},
@@ -119,6 +121,7 @@ pub fn run_inside(original_plan: &Plan<Installed>, options: &RunOptions, job: &J
         mounted: used::mounted_files(&plan.setup),
         project: used::project_listing(&plan.setup),
     };
+    let destination = job.final_disks.open();
     let user_session = job.enter_request.as_ref().map(enter::EnterSession::new).transpose();
     let user_session = user_session.or_else(|error| fail("files", format!("cannot reach the user: {error}")))?;
 
@@ -135,7 +138,7 @@ pub fn run_inside(original_plan: &Plan<Installed>, options: &RunOptions, job: &J
     if world.has_enter_session() {
         return Err(Stop::Failed(serve_user_after_run(&mut world, end)));
     }
-    build_response(&mut world, original_plan, job, end, listings)
+    build_response(&mut world, original_plan, job, end, listings, destination)
 }
 
 /// Creates a file on the host. If that fails, the run ends without a verdict.
@@ -222,6 +225,7 @@ fn build_response(
     job: &Job,
     end: ScriptEnd,
     listings: HostListings,
+    destination: Destination,
 ) -> Result<CheckedRun, Stop> {
     let stamp = world.stamp();
     world.recorder().finish(stamp);
@@ -265,7 +269,8 @@ fn build_response(
         let failed = failed_node.map(|node| node.name.clone());
         let disks =
             world.machines().nodes().map(|node| (world.machine_name(node), world.cluster().image(node as HostId)));
-        result.set_state(&FailureState { plan: plan.to_string(), disks: disks.collect(), failed, notes });
+        let state = FailureState { plan: plan.to_string(), disks: Default::default(), failed, notes };
+        destination.store(state, disks, &mut result);
     } else {
         let compared = workloads::operations::compared_line_kinds(world);
         let case_starts_ns = world.cluster().case_starts_ns();

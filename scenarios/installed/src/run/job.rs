@@ -2,15 +2,22 @@
 
 use std::time::{Duration, Instant};
 
-use harness::{Plan, RunOptions, isolated::Request, plan::Nanos, pool::auxiliary_runs};
-use machine::{Bytecode, Survey, cluster::PrivateStallPoints};
+use harness::{
+    Plan, RunOptions,
+    isolated::Request,
+    plan::Nanos,
+    pool::{activity, auxiliary_runs},
+};
+use machine::{Attachment, Bytecode, Survey, cluster::PrivateStallPoints};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     IsolatedRequest, PROGRESS_WATCHER, RunError, cache,
     controls::{expected_state, sweeps},
     core::{self, Stop},
-    counts, enter, jump_counter, once,
+    counts, enter,
+    final_disks::FinalDisks,
+    jump_counter, once,
     parts::disks::PreparedDisks,
     script::ScriptInputs,
     test::{bytecode, compile, sharing, survey},
@@ -105,6 +112,9 @@ pub struct Job {
     pub(super) private_places: Result<PrivateStallPoints, sharing::RecordingError>,
     /// Python's compiled modules for a standalone test, or the reason why their recording run failed.
     pub(super) bytecode: Result<Bytecode, sharing::RecordingError>,
+    /// Where a failing run leaves its disks.
+    #[serde(default, skip_serializing_if = "FinalDisks::is_dropped")]
+    pub(super) final_disks: FinalDisks,
     /// The directories of a standalone test's project that are too large to copy.
     pub(super) survey: Survey,
 }
@@ -142,6 +152,7 @@ impl Job {
                 Purpose::Test | Purpose::RecordingPlaces => bytecode::for_plan(plan, as_ordinary_user, limit),
                 _ => Ok(Bytecode::default()),
             },
+            final_disks: FinalDisks::Dropped,
             survey: survey::for_plan(plan),
         };
         job.expected_state = expected_state::find(plan, &job);
@@ -165,6 +176,7 @@ impl Job {
             timing_assumptions: Vec::new(),
             private_places: self.private_places.clone(),
             bytecode: self.bytecode.clone(),
+            final_disks: FinalDisks::Dropped,
             survey: self.survey.clone(),
             ..*self
         }
@@ -184,13 +196,12 @@ impl Job {
         self,
         plan: &Plan<Installed>,
         options: &RunOptions,
-    ) -> Result<(T, Vec<u8>), RunError> {
-        let disks = self.disks.clone();
-        let bytecode = self.bytecode.clone().unwrap_or_default();
-        let mut attached = once::disk_bytes(&disks);
-        attached.push(&bytecode.bytes);
+    ) -> Result<(T, Attachment), RunError> {
+        let mut attached = once::disk_bytes(&self.disks);
+        attached.push(self.bytecode.clone().unwrap_or_default().bytes.into());
         let request = IsolatedRequest::Run(Box::new(Request::new(plan, options, self)));
-        machine::ask_watched(&request, &attached, &[], PROGRESS_WATCHER).map_err(RunError::IsolatedProcess)
+        activity::begin_run();
+        machine::ask_attached(&request, &attached, &[], PROGRESS_WATCHER).map_err(RunError::IsolatedProcess)
     }
 
     /// Returns the job's response from the cache if it is there, and otherwise executes the job in a new isolated
@@ -200,7 +211,7 @@ impl Job {
         // about the plan, so the request can serve as the cache key.
         let setup = secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?;
         let plan = Plan { setup, ..plan.clone() };
-        let disks = self.disks.clone();
+        let attached = once::disk_bytes(&self.disks);
         let limit = self.limit.unwrap_or(self.auxiliary_limit);
         let mut request = Request::new(&plan, &RunOptions::default(), self);
         // A run that times out is not cached, so commands with different timeouts can share an entry.
@@ -209,7 +220,6 @@ impl Job {
         request.purpose.auxiliary_limit = auxiliary_limit;
         let request = IsolatedRequest::Run(Box::new(request));
 
-        let attached = once::disk_bytes(&disks);
         let here = plan.setup.project_entries();
         let cached =
             cache::CachedRequest { system: &plan.setup, here: &here, request: &request, attached: &attached, limit };

@@ -1,13 +1,13 @@
 //! Runs a node's `once` command, such as `initdb`. The files that it leaves are the node's initial disk in every run.
 //!
 //! The command runs with a fixed seed, in an isolated process that receives only a [`Recipe`] and not the plan. Equal
-//! recipes therefore produce equal disks, no matter which plan needed one first. Each process keeps the disks in memory
+//! recipes therefore produce equal disks, no matter which plan needed one first. Each process keeps the disks
 //! for all of its runs, and other processes load them from the cache.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -17,9 +17,9 @@ use harness::{
     pool::auxiliary_runs,
 };
 use machine::{
-    BootOptions, Program,
+    Attachment, BootOptions, Program,
     cluster::{Cluster, Happened, HostId},
-    disk::Image,
+    disk::{Disk, Image},
 };
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +94,7 @@ struct OnceOutput {
 }
 
 /// Returns the initial disk for each kind of node in `plan` that has a one-time setup command (`once`). It runs the
-/// commands whose disks are neither in this process's memory nor in the cache, each within the real time `limit`.
+/// commands whose disks are neither in this process nor in the cache, each within the real time `limit`.
 pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Option<Duration>) -> PreparedDisks {
     let mut disks = PreparedDisks::new();
     if plan.setup.nodes.iter().all(|node| node.once.is_none()) {
@@ -141,7 +141,7 @@ fn recipe_for_node(plan: &Plan<Installed>, system: &SystemFile, node: usize) -> 
     Some((Recipe { arguments, environment, machine }, system.clone()))
 }
 
-/// Returns the disk for `recipe` from this process's memory, or else from the cache, or else by running the `once`
+/// Returns the disk for `recipe` from this process, or else from the cache, or else by running the `once`
 /// command in an isolated process. Failures are not remembered.
 fn get_or_prepare_disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Result<PreparedDisk, RunError> {
     /// The disks that this process has already obtained, by their recipe and the project files in `/here`.
@@ -158,21 +158,26 @@ fn get_or_prepare_disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> 
     let cached = CachedRequest { system, here, request, attached: &[], limit };
     let (response, image_bytes) = cached.get_or_compute::<Result<UsedFilesAndSdkLines, RunError>>(recipe)?;
     let (used_files, sdk_lines) = response?;
-    let disk =
-        PreparedDisk { length: image_bytes.len(), bytes: Arc::new(image_bytes), used: used_files, notes: sdk_lines };
+    let disk = PreparedDisk {
+        length: image_bytes.length() as usize,
+        bytes: image_bytes,
+        image: None,
+        used: used_files,
+        notes: sdk_lines,
+    };
     Ok(entry.insert(disk).clone())
 }
 
 /// Returns the raw bytes of each successfully prepared disk. They are sent to the isolated process after the JSON of a
 /// job, and [`receive_disk_bytes`] reads them in the same order.
-pub fn disk_bytes(disks: &PreparedDisks) -> Vec<&[u8]> {
-    disks.values().flatten().map(|disk| &disk.bytes[..]).collect()
+pub fn disk_bytes(disks: &PreparedDisks) -> Vec<Attachment> {
+    disks.values().flatten().map(|disk| disk.bytes.clone()).collect()
 }
 
 /// Fills in the contents of a job's `disks` from the raw bytes that follow its JSON. It runs in the isolated process.
 pub fn receive_disk_bytes(disks: &mut PreparedDisks) {
     for disk in disks.values_mut().flatten() {
-        disk.bytes = Arc::new(machine::attached(disk.length).unwrap_or_default());
+        disk.image = machine::attached(disk.length).ok().and_then(|bytes| Image::from_bytes(&bytes)).map(Disk::from);
     }
 }
 

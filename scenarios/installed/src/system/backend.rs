@@ -29,7 +29,7 @@ use super::{
     shrink::{self, anchors, delays, rounds},
 };
 use crate::{
-    run::{self, jump_counter, summary, used},
+    run::{self, FinalDisks, jump_counter, summary, used},
     search::Planner,
     spec::{Installed, SystemFile, project_files, repin, settings::SearchPart, terms},
 };
@@ -42,10 +42,13 @@ fn system_file(setup: &AnyPlan) -> &SystemFile {
 impl Backend for Installed {
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
         let plan = plan.typed();
-        let mut result = run::run_plan(&plan, options, limit);
+        let disks = harness::pool::disks::directory().map_or(FinalDisks::Dropped, FinalDisks::InDirectory);
+        let mut result = run::run_leaving_disks(&plan, options, limit, &disks);
         let mut control_options = RunOptions::default();
         control_options.without_checks.clone_from(&options.without_checks);
-        known::identify(&plan, &mut result, &|control| run::run_plan(control, &control_options, limit));
+        known::identify(&plan, &mut result, &|control| {
+            run::run_leaving_disks(control, &control_options, limit, &FinalDisks::Dropped)
+        });
         result
     }
 

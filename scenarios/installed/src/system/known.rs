@@ -3,6 +3,8 @@
 //! A long plan contains many faults, so it often has a matching step that did no harm. The decision is part of the
 //! run's result, so all commands agree on it. If a control run proves nothing, the failure is not known.
 
+use std::{cell::RefCell, collections::BTreeMap};
+
 use harness::{Plan, evidence::Row, result::RunResult, run::FAULTS_TOOK_EFFECT, system::KnownEntry, verdict::Class};
 
 use super::{explain::cause, shrink::sweeps};
@@ -14,6 +16,15 @@ use crate::{
 /// Runs a changed plan.
 type RunControl<'a> = &'a dyn Fn(&Plan<Installed>) -> RunResult;
 
+/// The result of removing the faults that one `caused by` part names.
+enum Control {
+    /// The failure needs them.
+    Passes,
+    /// This plan without them still fails, perhaps because it hits known bugs twice.
+    Fails(Box<(Plan<Installed>, RunResult)>),
+    ProvesNothing,
+}
+
 /// Compares a run's failures with the system file's `known` list. If entries accept them all, stores the causes that
 /// control runs confirm in `result`, and adds the note of the first entry to its hints. Otherwise the first failure
 /// without an entry becomes the verdict, and gets the notes of the entries that it resembles.
@@ -21,6 +32,12 @@ pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: Run
     if !result.verdict.class.is_violation() {
         return;
     }
+    // Several entries and several failures often need the same control.
+    let results = RefCell::new(BTreeMap::new());
+    let run_control = &|plan: &Plan<Installed>| {
+        results.borrow_mut().entry(plan.to_string()).or_insert_with(|| run_control(plan)).clone()
+    };
+
     let (mut confirmed_parts, mut first_entry, mut new_failure) = (Vec::new(), None, None);
     for (index, failure) in result.failures.iter().enumerate().filter(|(_, failure)| failure.needs_known_entry()) {
         let Some((entry, confirmed)) = accepting_entry(plan, result, &failure.fingerprint, run_control) else {
@@ -69,19 +86,38 @@ fn accepting_entry<'p>(
     }
     // Prefer the entries that cost the fewest runs.
     candidates.sort_by_key(|(_, parts)| parts.len());
-    candidates
-        .into_iter()
-        .find(|(_, parts)| parts.iter().all(|part| is_cause(plan, result, fingerprint, part, run_control)))
+
+    let mut first_undecided = None;
+    'candidates: for (entry, parts) in candidates {
+        let mut still_failing = Vec::new();
+        for part in &parts {
+            match remove_part(plan, result, fingerprint, part, run_control) {
+                Control::Passes => {}
+                Control::Fails(control) => still_failing.push(control),
+                Control::ProvesNothing => continue 'candidates,
+            }
+        }
+        if still_failing.is_empty() {
+            return Some((entry, parts));
+        }
+        first_undecided.get_or_insert((entry, parts, still_failing));
+    }
+
+    // One control that fails without a known cause makes the failure new, so no other order of the entries is tried.
+    // The recursion ends, because each control has fewer faults.
+    let (entry, parts, controls) = first_undecided?;
+    let are_known = controls.iter().all(|it| accepting_entry(&it.0, &it.1, fingerprint, run_control).is_some());
+    are_known.then_some((entry, parts))
 }
 
-/// Whether the failure needs the faults that match `part`.
-fn is_cause(
+/// Tests whether the failure needs the faults that match `part`.
+fn remove_part(
     plan: &Plan<Installed>,
     result: &RunResult,
     fingerprint: &str,
     part: &str,
     run_control: RunControl<'_>,
-) -> bool {
+) -> Control {
     let plan = sweeps::with_single_power_loss(plan, result).unwrap_or_else(|| plan.clone());
     let notes = RunNotes::from_result(result);
     let plan = jump_counter::plan_as_run(plan, notes.counts_all_jumps);
@@ -89,23 +125,23 @@ fn is_cause(
     let (matching, mut others): (Vec<usize>, Vec<usize>) =
         faults.keys().partition(|position| faults[*position].matches(part));
     if matching.is_empty() {
-        return false;
+        return Control::ProvesNothing;
     }
 
     let fails_alike = |other: &RunResult| other.failures.iter().any(|failure| failure.fingerprint == fingerprint);
     let control_plan = without_steps(&plan, &matching);
     let control = run_control(&control_plan);
     if fails_alike(&control) {
-        // A plan can hit known bugs twice. This recursion ends, because each control has fewer faults.
-        return accepting_entry(&control_plan, &control, fingerprint, run_control).is_some();
+        return Control::Fails(Box::new((control_plan, control)));
     }
     if control.verdict.class != Class::Pass && control.verdict.check != FAULTS_TOOK_EFFECT {
-        return false;
+        return Control::ProvesNothing;
     }
 
     // Other faults may have missed their events in the control, and one of those may be the real cause.
     others.retain(|position| is_idle(&control, position + 1));
-    others.is_empty() || fails_alike(&run_control(&without_steps(&plan, &others)))
+    let is_cause = others.is_empty() || fails_alike(&run_control(&without_steps(&plan, &others)));
+    if is_cause { Control::Passes } else { Control::ProvesNothing }
 }
 
 /// Whether the step with this number, counted from 1, had no effect in a run.

@@ -64,6 +64,7 @@ mod races;
 mod rates;
 mod reports;
 mod requests;
+mod reruns;
 mod run_timeout;
 mod runners;
 mod sdk;

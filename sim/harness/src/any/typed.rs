@@ -50,6 +50,8 @@ pub(crate) trait TypedOperations: Sync {
     fn identity(&self, setup: &AnyPlan) -> String;
     /// Returns a copy of the plan without the step at the zero-based `position`.
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
+    /// Returns the plan with these checkers disabled.
+    fn without_checks(&self, plan: AnyPlan, names: &[String]) -> AnyPlan;
     /// Generates a plan with the scenario's own generator, rather than with the planner of a system file. Panics if the
     /// scenario does not exist.
     fn generate(&self, system: &'static AnySystem, request: PlanRequest<'_>, options: &GenerateOptions) -> AnyPlan;
@@ -109,7 +111,7 @@ pub(crate) trait TypedOperations: Sync {
     fn leak_entropy(&self);
 }
 
-/// What the checkers found in an event file.
+/// The checkers' findings in an event file.
 pub(crate) struct CheckedFile {
     pub version: u32,
     pub nodes: Vec<String>,
@@ -130,14 +132,22 @@ pub(crate) type EventNarrator<'a> = Box<dyn FnMut(&str, bool) -> serde_json::Res
 
 /// A type-erased [`Search`], which proposes smaller versions of a failing plan for `shrink` to run.
 pub(crate) trait AnySearch {
-    /// Returns the next candidate plans, each with a description of its simplification. The list is empty once the
-    /// search is finished.
-    fn attempts(&mut self) -> Vec<(String, AnyPlan)>;
-    /// Reports which of the latest `attempts` reproduced the failure, by index, so that the search continues from that
-    /// plan. `None` means that none did.
-    fn report_result(&mut self, position: Option<usize>);
-    /// Whether the latest `attempts` only try many seeds for the removal of single steps.
+    /// Builds the untried candidates of the current pass one by one: those that remove steps, or else the others.
+    fn candidates(&self, removes_steps: bool) -> Box<dyn Iterator<Item = (Simplification, AnyPlan)> + '_>;
+    /// Continues from a candidate that reproduced the failure.
+    fn adopt(&mut self, simplification: Simplification, plan: &AnyPlan);
+    /// Ends the current pass, because no further candidate reproduced the failure.
+    fn reject(&mut self);
+    /// Whether the current pass only tries many seeds for the removal of single steps.
     fn is_in_last_round(&self) -> bool;
+    fn is_finished(&self) -> bool;
+}
+
+/// The change that leads to a candidate of an [`AnySearch`].
+#[derive(Clone)]
+pub(crate) struct Simplification {
+    pub description: String,
+    reduction_index: usize,
 }
 
 impl<S: System> TypedOperations for PhantomData<S> {
@@ -159,7 +169,8 @@ impl<S: System> TypedOperations for PhantomData<S> {
 
     fn head_text(&self, plan: &AnyPlan) -> String {
         let plan = plan.typed::<S>();
-        let knobs = Knobs::default().with_kernel(plan.knobs.kernel());
+        let mut knobs = Knobs::default().with_kernel(plan.knobs.kernel());
+        knobs.without_checks.clone_from(&plan.knobs.without_checks);
         Plan { knobs, trigger: Vec::new(), steps: Vec::new(), recorded: None, ..plan }.to_string()
     }
 
@@ -181,6 +192,15 @@ impl<S: System> TypedOperations for PhantomData<S> {
 
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan {
         AnyPlan::new(plan.system, shrink::without_step(&plan.typed::<S>(), position))
+    }
+
+    fn without_checks(&self, plan: AnyPlan, names: &[String]) -> AnyPlan {
+        let mut typed = plan.typed::<S>();
+        typed.knobs.without_checks = Vec::from_iter(std::collections::BTreeSet::from_iter(names.iter().cloned()));
+        let body = AnyPlan::new(plan.system, typed).body;
+        let mut changed = AnyPlan { body, ..plan.clone() };
+        std::sync::Arc::make_mut(&mut changed.body).known_failures.clone_from(&plan.body.known_failures);
+        changed
     }
 
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String> {
@@ -243,7 +263,7 @@ impl<S: System> TypedOperations for PhantomData<S> {
     fn start_shrinking(&self, plan: &AnyPlan) -> Box<dyn AnySearch> {
         let search = Search::new(&plan.typed::<S>(), &plan.system.vocabulary)
             .keeping_fields(|fact, field| plan.system.backend.identifies_cause(fact, field));
-        Box::new(ErasedSearch { system: plan.system, search, attempts: Vec::new() })
+        Box::new(ErasedSearch { system: plan.system, search })
     }
 
     fn event_narrator<'a>(&self, header: &'a Header) -> EventNarrator<'a> {
@@ -316,22 +336,25 @@ impl<S: System> TypedOperations for PhantomData<S> {
 struct ErasedSearch<S: System> {
     system: &'static AnySystem,
     search: Search<'static, S>,
-    /// The latest candidates with their types, so that the caller can select one by index.
-    attempts: Vec<Attempt<S>>,
 }
 
 impl<S: System> AnySearch for ErasedSearch<S> {
-    fn attempts(&mut self) -> Vec<(String, AnyPlan)> {
-        self.attempts = self.search.attempts();
-        let erase_type = |attempt: &Attempt<S>| (attempt.what.clone(), AnyPlan::new(self.system, attempt.plan.clone()));
-        self.attempts.iter().map(erase_type).collect()
+    fn candidates(&self, removes_steps: bool) -> Box<dyn Iterator<Item = (Simplification, AnyPlan)> + '_> {
+        Box::new(self.search.untried(removes_steps).map(|Attempt { what, plan, reduction_index }| {
+            (Simplification { description: what, reduction_index }, AnyPlan::new(self.system, plan))
+        }))
     }
 
-    fn report_result(&mut self, position: Option<usize>) {
-        match position {
-            Some(position) => self.search.adopt(self.attempts.swap_remove(position)),
-            None => self.search.reject(),
-        }
+    fn adopt(&mut self, Simplification { description, reduction_index }: Simplification, plan: &AnyPlan) {
+        self.search.adopt(Attempt { what: description, plan: plan.typed(), reduction_index });
+    }
+
+    fn reject(&mut self) {
+        self.search.reject();
+    }
+
+    fn is_finished(&self) -> bool {
+        self.search.is_finished()
     }
 
     fn is_in_last_round(&self) -> bool {

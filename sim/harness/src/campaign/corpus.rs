@@ -15,6 +15,7 @@
 //! | `reader` | reads files that may be damaged |
 
 pub mod directory;
+pub mod duplicates;
 pub mod failure;
 pub mod header;
 pub mod missing_shards;

@@ -61,6 +61,9 @@ pub struct RunRecord {
     /// Whether this is the run of a saved plan that did not meet the conditions of the plan's recorded failure.
     #[serde(default)]
     pub is_lacking: bool,
+    /// Whether the host ended the run, so that a resumed campaign tries its seed again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ended_by_host: bool,
     /// The features of the plan that may have caused the failure: its step kinds, the file operations after which it
     /// crashes a machine, and the values that it picked from the system file. `None` if the fingerprint is enough to
     /// identify the bug.
@@ -93,6 +96,7 @@ impl RunRecord {
             is_spot_checked: false,
             is_known: known::accepts(known, plan, result),
             is_lacking: verdict.check == NEEDS_MET,
+            is_ended_by_host: crate::pool::is_ended_by_host(verdict),
             ingredients: known::ingredients(known, plan, result),
             steps: plan.body.steps.iter().map(|kind| (*kind).to_owned()).collect(),
             stats: result.stats.clone(),
@@ -215,6 +219,18 @@ impl Totals {
         let (runs, unarmed) = self.by_scenario.entry(key).or_default();
         *runs += 1;
         *unarmed += u64::from(run.class == Class::Unarmed && !run.is_lacking);
+    }
+
+    /// Counts a run that the host ended, but nothing that it did, so that [`Self::remove_unfinished`] can undo this.
+    pub fn add_unfinished(&mut self) {
+        self.runs += 1;
+        *self.classes.entry(Class::Harness.as_str().to_owned()).or_default() += 1;
+    }
+
+    pub fn remove_unfinished(&mut self) {
+        self.runs = self.runs.saturating_sub(1);
+        self.classes.entry(Class::Harness.as_str().to_owned()).and_modify(|count| *count = count.saturating_sub(1));
+        self.classes.retain(|_, count| *count > 0);
     }
 
     /// Adds the totals of other runs, such as those of another shard.
@@ -342,6 +358,7 @@ mod tests {
             is_spot_checked: false,
             is_known: false,
             is_lacking: false,
+            is_ended_by_host: false,
             ingredients: None,
             steps: BTreeSet::new(),
             stats,

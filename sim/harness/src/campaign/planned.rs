@@ -7,7 +7,10 @@
 //! minute. So the first job decides whether the others count. They run in parallel with it, but their results are held
 //! back until it finishes. The output is therefore the same for any number of workers.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::ControlFlow,
+};
 
 use parking_lot::Mutex;
 
@@ -35,6 +38,8 @@ pub struct PlanRunner<'a> {
     pub will_keep: &'a (dyn Fn(&AnyPlan, &FinishedJob) -> bool + Sync),
     /// Whether to abandon all other jobs if the first one fails while it sets up the system, before any plan step.
     pub stop_if_setup_fails: bool,
+    /// Whether results are delivered in the order of the jobs, because a failure stops the command.
+    pub is_ordered: bool,
 }
 
 impl PlanRunner<'_> {
@@ -45,53 +50,55 @@ impl PlanRunner<'_> {
         numbers: &mut (dyn Iterator<Item = u64> + Send),
         on_done: &mut dyn FnMut(AnyPlan, FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<bool> {
-        let mut numbers = numbers.peekable();
-        let first_job = numbers.peek().copied();
-        // While this is set, the results of all other jobs are held back.
-        let mut awaited_first_job = if self.stop_if_setup_fails { first_job } else { None };
+        // The jobs that have started, and that hold back the results of later ones.
+        let awaited = Mutex::new(VecDeque::new());
+        let numbers = numbers.enumerate().map(|(index, number)| {
+            if self.is_ordered || (index == 0 && self.stop_if_setup_fails) {
+                awaited.lock().push_back(number);
+            }
+            (index, number)
+        });
 
         // Remember each plan instead of generating it again, because a recording run may end differently next time.
-        let running_plans = Mutex::new(BTreeMap::<u64, PlanningResult>::new());
-        let jobs = numbers.map(|number| {
+        let running_plans = Mutex::new(BTreeMap::<u64, (usize, PlanningResult)>::new());
+        let jobs = numbers.map(|(index, number)| {
             let planned = (self.generate_plan)(number);
             let job = Job::new(number, planned.as_ref().unwrap_or_else(|unplanned| &unplanned.recording));
-            running_plans.lock().insert(number, planned);
+            running_plans.lock().insert(number, (index, planned));
             Job { options: self.options.clone(), ..job }
         });
 
         let will_keep = |done: &FinishedJob| {
-            let plan = running_plans.lock().get(&done.number).and_then(|planned| planned.as_ref().ok().cloned());
+            let plan = running_plans.lock().get(&done.number).and_then(|(_, planned)| planned.as_ref().ok().cloned());
             plan.is_none_or(|plan| (self.will_keep)(&plan, done))
         };
 
-        let mut held_back = Vec::new();
-        let mut setup_failed = false;
+        let mut held_back = BTreeMap::new();
+        let (mut setup_failed, mut is_stopped) = (false, false);
         self.pool.search(jobs, &will_keep, |done| {
-            let planned = running_plans.lock().remove(&done.number).expect("each job has a plan");
-            let (plan, done) = finish_job(planned, done);
-            if awaited_first_job.is_some_and(|first| first != done.number) {
-                held_back.push((plan, done));
-                return ControlFlow::Continue(());
-            }
+            let (index, planned) = running_plans.lock().remove(&done.number).expect("each job has a plan");
+            held_back.insert(index, finish_job(planned, done));
+            while let Some(next) = held_back.first_entry() {
+                let mut awaited = awaited.lock();
+                if awaited.front().is_some_and(|first| *first != next.get().1.number) {
+                    break;
+                }
+                awaited.pop_front();
+                drop(awaited);
 
-            let is_first_job = awaited_first_job.take().is_some();
-            setup_failed = is_first_job && is_setup_failure(&done.result);
-            let released = std::mem::take(&mut held_back);
-            on_done(plan, done)?;
-            if setup_failed {
-                return ControlFlow::Break(());
-            }
-            for (plan, done) in released {
-                on_done(plan, done)?;
+                let (index, (plan, done)) = next.remove_entry();
+                setup_failed = index == 0 && self.stop_if_setup_fails && is_setup_failure(&done.result);
+                is_stopped = on_done(plan, done).is_break() || setup_failed;
+                if is_stopped {
+                    return ControlFlow::Break(());
+                }
             }
             ControlFlow::Continue(())
         })?;
 
-        // Results are still held back if the user interrupted the first job.
-        for (plan, done) in held_back {
-            if on_done(plan, done).is_break() {
-                break;
-            }
+        // Results are still held back if the user interrupted an earlier job.
+        if !is_stopped {
+            let _ = held_back.into_values().try_for_each(|(plan, done)| on_done(plan, done));
         }
         Ok(setup_failed)
     }

@@ -6,7 +6,7 @@
 
 use std::{
     fs::{File, Metadata, OpenOptions},
-    io::Write,
+    io::{self, Read},
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
     path::{Path, PathBuf},
 };
@@ -81,7 +81,8 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
     let stem = format!("{name}-{}{defects}", plan.seed);
     let file = |extension: &str| out_dir.join(format!("{stem}.{extension}"));
     let page = history.as_ref().map(|_| file("html"));
-    let state = if result.state.is_some() && backend.can_open(plan) { Some(file("state")) } else { None };
+    let state =
+        ((result.state.is_some() || done.state_file.is_some()) && backend.can_open(plan)).then(|| file("state"));
     let hangs_at = backend.hangs_at_ns(result).map(|time_ns| {
         // `--stop-at` counts from the time at which the plan's steps began.
         let elapsed_ns = time_ns.saturating_sub(result.stats.began_ns);
@@ -109,6 +110,11 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
     }
     if let (Some(path), Some(state)) = (&files.state, &result.state) {
         write_atomically(path, state)?;
+    } else if let (Some(path), Some(state)) = (&files.state, &done.state_file)
+        && !state.is_at(path)
+    {
+        copy_atomically(path, &mut state.open().context("cannot read the disks of the run")?)?;
+        state.replace_with(path);
     }
     Ok(files)
 }
@@ -150,15 +156,19 @@ fn replace_or_remove(path: PathBuf, text: Option<&str>) -> anyhow::Result<Option
 /// content remains. A replaced file keeps its mode, and its owner and group where that is permitted. Symbolic links are
 /// followed, and pipes and devices are written directly.
 pub fn write_atomically(path: &Path, text: &str) -> anyhow::Result<()> {
+    copy_atomically(path, &mut text.as_bytes())
+}
+
+fn copy_atomically(path: &Path, content: &mut impl Read) -> anyhow::Result<()> {
     let existing = path.metadata().ok();
     if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
-        let written = OpenOptions::new().write(true).open(path).and_then(|mut file| file.write_all(text.as_bytes()));
-        return written.with_context(|| format!("cannot write {}", path.display()));
+        let written = OpenOptions::new().write(true).open(path).and_then(|mut file| io::copy(content, &mut file));
+        return written.map(drop).with_context(|| format!("cannot write {}", path.display()));
     }
 
     let path = &follow_links(path)?;
     let partial = path.with_extension(format!("{}.{PARTIAL_EXTENSION}", std::process::id()));
-    let written = write_and_sync(&partial, text, existing.as_ref()).and_then(|()| std::fs::rename(&partial, path));
+    let written = write_and_sync(&partial, content, existing.as_ref()).and_then(|()| std::fs::rename(&partial, path));
     if written.is_err() {
         // Ignore a failed cleanup, so that the original error is reported.
         let _ = std::fs::remove_file(&partial);
@@ -181,7 +191,7 @@ fn follow_links(path: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Writes a file that has the mode and the owner of the one that it `replaces`.
-fn write_and_sync(path: &Path, text: &str, replaces: Option<&Metadata>) -> std::io::Result<()> {
+fn write_and_sync(path: &Path, content: &mut impl Read, replaces: Option<&Metadata>) -> std::io::Result<()> {
     // The file stays private until it has its final mode.
     let initial_mode = if replaces.is_some() { 0o600 } else { 0o666 };
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(initial_mode).open(path)?;
@@ -190,7 +200,7 @@ fn write_and_sync(path: &Path, text: &str, replaces: Option<&Metadata>) -> std::
         let _ = fchown(&file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&file, None, Some(old.gid())));
         let _ = file.set_permissions(old.permissions());
     }
-    file.write_all(text.as_bytes())?;
+    io::copy(content, &mut file)?;
     file.sync_all()
 }
 

@@ -1,4 +1,4 @@
-//! What the failure of a test case depends on.
+//! The conditions on which the failure of a test case depends.
 
 use serde::Serialize;
 

@@ -28,13 +28,14 @@ use crate::{
     error::Refused,
     evidence::Row,
     exit,
+    experiment::{Answer, Experiment, Rerun, stop_if},
     plan::{Nanos, Recorded},
     pool::{FinishedJob, Pool, interrupt},
     questions::{
         fix_confidence::{self, Sightings},
         regression_plan::{RETRY_SEEDS, RegressionPlan, may_hide_failure},
         regression_test::{
-            MISS_CHANCE, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup, measure, run_in_order, stop_if,
+            MISS_CHANCE, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup, measure, run_seeds, test_build,
         },
     },
     text::{counted, inline},
@@ -212,9 +213,13 @@ fn run_test(
         Baseline::Build(old) => {
             let plan = AnyPlan { measured: test.measured.clone(), ..old.plan.clone() }.regression_test();
             let old_test = RegressionPlan { plan, ..test.regression.clone() };
-            run_in_order(&old_test, old.limited_pool(), &seeds, "on the old build", &mut |done| {
-                results.add_old_run(&old_test, done)
-            })?;
+            run_seeds(
+                &mut Experiment::new(&old.limited_pool()),
+                &old_test,
+                &seeds,
+                "on the old build",
+                &mut |rerun| results.add_old_run(&old_test, rerun),
+            )?;
         }
         Baseline::Missing => {}
     }
@@ -326,12 +331,7 @@ impl ConfirmResults {
     /// Runs the seeds on the new build, and records their results.
     fn run_new_build(&mut self, pool: Pool, seeds: &[u64]) -> std::io::Result<()> {
         let regression = self.regression.clone();
-        let undelivered =
-            run_in_order(&regression, pool, seeds, "on the new build", &mut |done| self.add_new_run(done))?;
-        if let Some(done) = undelivered.filter(|_| !self.rules_out_fix()) {
-            let _ = self.add_new_run(done);
-        }
-        Ok(())
+        test_build(&regression, pool, seeds, "on the new build", &mut |done| self.add_new_run(done))
     }
 
     /// Returns a clause with the counts of both builds.
@@ -355,8 +355,8 @@ impl ConfirmResults {
 
     /// Records a run of `plan` on the old build. Breaks once enough seeds reproduced the failure, or if the first runs
     /// have no verdict.
-    fn add_old_run(&mut self, plan: &RegressionPlan, done: FinishedJob) -> ControlFlow<()> {
-        self.sightings.seeds += 1;
+    fn add_old_run(&mut self, plan: &RegressionPlan, Rerun { done, answer, position, .. }: Rerun) -> ControlFlow<()> {
+        self.sightings.seeds += u64::from(!matches!(answer, Answer::Unknown(_)));
         if self.regression.is_reproduced_by(&done.result.verdict) {
             self.sightings.failures += 1;
             let needs = plan.with_seed(done.number).needs_from_run(&done.result);
@@ -368,7 +368,7 @@ impl ConfirmResults {
             self.add_uncounted("old", done);
             // A build that cannot run its first seeds usually cannot run any.
             let attempts = if self.has_flaky_setup { RETRY_SEEDS as u64 } else { 1 };
-            if self.sightings.seeds == attempts && self.uncounted["old"].count == attempts {
+            if position as u64 + 1 == attempts && self.uncounted["old"].count == attempts {
                 return ControlFlow::Break(());
             }
         }

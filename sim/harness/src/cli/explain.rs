@@ -4,7 +4,7 @@
 //! random numbers from then on. If that time is before the decisive events, few reruns fail. If it is after them, all
 //! do.
 
-use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
+use std::{ops::ControlFlow, path::PathBuf};
 
 use crate::{
     any::{AnyPlan, Systems},
@@ -15,7 +15,8 @@ use crate::{
         run::PoolArgs,
     },
     exit,
-    pool::{Pool, interrupt, worker::Job},
+    experiment::{Counts, Experiment, Variant},
+    pool::{Pool, interrupt},
     questions::{blame, comparison_runs},
     report::{RunHistory, page::Share},
     result::RunResult,
@@ -88,7 +89,7 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
         format_failure_rates(&curve, &history)
     ));
     comparisons.curve = curve;
-    let blame = blame::run_without_faults(&pool, &plan, &result.verdict, blame::NO_DISABLED_CHECKS)?;
+    let blame = blame::run_without_faults(&pool, &plan, &result.verdict)?;
     save::write_html(&out, file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("Page: {}\n", out.display()));
     Ok(exit::PASSED)
@@ -106,22 +107,17 @@ fn measure_failure_rates(
 ) -> anyhow::Result<Vec<Share>> {
     let times = branch_times(history);
     let bar = progress::bar(times.len() as u64 * runs);
-    // Each branch time gets `runs` consecutive job numbers.
-    let jobs = (0..times.len() as u64 * runs).map(|number| {
-        let redraw = Some(Redraw { at_ns: times[(number / runs) as usize], seed: number % runs + 1 });
-        Job { options: RunOptions { redraw, ..RunOptions::default() }, ..Job::new(number, plan) }
-    });
-    let mut shares: BTreeMap<u64, Share> =
-        times.iter().map(|time_ns| (*time_ns, Share { time_ns: *time_ns, runs: 0, failed: 0 })).collect();
-    pool.run(jobs, |done| {
-        let share = shares.get_mut(&times[(done.number / runs) as usize]).expect("every time has a share");
-        share.runs += 1;
-        share.failed += u64::from(done.result.verdict.fingerprint == failing.verdict.fingerprint);
+    let variants = times.iter().flat_map(|&at_ns| (1..=runs).map(move |seed| Redraw { at_ns, seed }));
+    let variant = |redraw| Variant::with_options(plan, RunOptions { redraw: Some(redraw), ..RunOptions::default() });
+    let mut counts = vec![Counts::default(); times.len()];
+    Experiment::new(pool).about(failing).each(variants.map(variant), |rerun| {
+        counts[rerun.position / runs as usize].add(rerun.answer);
         bar.inc(1);
         ControlFlow::Continue(())
     })?;
     bar.finish_and_clear();
-    Ok(shares.into_values().filter(|share| share.runs > 0).collect())
+    let share = |(time_ns, Counts { same, different, .. })| Share { time_ns, runs: same + different, failed: same };
+    Ok(times.into_iter().zip(counts).map(share).filter(|share| share.runs > 0).collect())
 }
 
 /// Chooses the simulated times at which reruns switch to different random numbers: the start of the plan's steps, and

@@ -100,6 +100,10 @@ fn find_plan_with_steps(
 }
 
 impl Until {
+    pub(super) fn is_given(&self) -> bool {
+        self.text.is_some()
+    }
+
     /// Whether this violation could stop the search. Its complete report, which takes a second run, decides that.
     pub(super) fn may_be_reached(&self, known: &[known::KnownEntry], plan: &AnyPlan, done: &FinishedJob) -> bool {
         self.text.is_some() && !known::accepts(known, plan, &done.result)

@@ -41,6 +41,7 @@ use crate::{
     campaign::{
         corpus::{
             directory::{CampaignRequest, Corpus},
+            duplicates::Duplicates,
             header::Header,
             placement::{Novelty, SaveOutcome},
             reader::Reader,
@@ -63,9 +64,11 @@ use crate::{
         tested::Paths,
     },
     error::Refused,
-    exit, obligations,
-    pool::{FinishedJob, Pool, interrupt, worker::Job},
-    questions::{blame, diagnosis},
+    exit,
+    experiment::{Answer, Experiment},
+    obligations,
+    pool::{FinishedJob, Pool, interrupt},
+    questions::diagnosis,
     run::RunOptions,
     verdict::Class,
 };
@@ -197,7 +200,8 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
         pool = pool.with_directory_listing(setup);
     }
     reporter.started(&corpus, &header, shard, writer.state.finished.len());
-    let mut campaign = Campaign { corpus, header, shard, source, pool, writer, reporter };
+    let mut campaign =
+        Campaign { corpus, header, shard, source, pool, writer, reporter, duplicates: Duplicates::default() };
 
     let canary = match (&args.canary, system.canary) {
         (Some(file), _) => Some(input::any_plan_file(systems, file)?),
@@ -270,6 +274,7 @@ struct Campaign {
     /// Records this shard's finished seeds in the corpus.
     writer: ShardWriter,
     reporter: Reporter,
+    duplicates: Duplicates,
 }
 
 /// The command-line options that decide when a campaign stops, and how long it spends on shrinking.
@@ -317,13 +322,10 @@ impl Pacing {
 impl Campaign {
     /// Runs the canary, a plan that must fail, and returns whether any of [`CANARY_SEEDS`] seeds gave a violation.
     fn canary_fails(&self, canary: &AnyPlan) -> anyhow::Result<bool> {
-        let mut failed = false;
-        let jobs = (1..=CANARY_SEEDS).map(|seed| Job::new(seed, &AnyPlan { seed, ..canary.clone() }));
-        Pool { workers: 1, spot_check_one_in: 0, ..self.pool }.run(jobs, |done| {
-            failed |= done.result.verdict.class.is_violation();
-            if failed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
-        Ok(failed)
+        // The first seed nearly always fails, so other workers would only waste time.
+        let mut experiment = Experiment::for_report(&Pool { workers: 1, ..self.pool });
+        let variants = (1..=CANARY_SEEDS).map(|seed| AnyPlan { seed, ..canary.clone() });
+        Ok(experiment.first(variants, |answer, _| answer == Answer::Other)?.is_ok())
     }
 
     /// Runs this shard's remaining seeds until a limit is reached, and pauses now and then to shrink a new failure.
@@ -376,8 +378,11 @@ impl Campaign {
         let Seeds { first, last } = limits.seeds.unwrap_or(Seeds { first: self.header.first_seed, last: u64::MAX });
         // The pool's threads pick seeds from a copy of the state, because this thread keeps changing the original.
         let state_before = self.writer.state.clone();
-        let is_finished =
-            |seed: u64| state_before.has_finished(seed) || other_shards.iter().any(|state| state.has_finished(seed));
+        let retries = self.writer.retries.clone();
+        let is_finished = |seed: u64| {
+            (state_before.has_finished(seed) && !retries.contains(&seed))
+                || other_shards.iter().any(|state| state.has_finished(seed))
+        };
         let remaining_seeds = || self.shard.seeds(first, last).filter(|seed| !is_finished(*seed));
         let is_countable = limits.seeds.is_some() && last - first < PROGRESS_BAR_SEEDS_MAX;
         self.reporter.start_progress(is_countable.then(|| remaining_seeds().count() as u64));
@@ -389,8 +394,10 @@ impl Campaign {
             will_keep: &|plan, done| {
                 limits.until.may_be_reached(&self.header.identity.known, plan, done)
                     || self.corpus.would_save(plan, done, &self.header).unwrap_or(true)
+                    || self.duplicates.deserves_second_run(plan, done, &self.header.identity.known)
             },
             stop_if_setup_fails,
+            is_ordered: limits.until.is_given(),
         };
         let mut handler = ResultHandler {
             corpus: &self.corpus,
@@ -532,7 +539,7 @@ impl ResultHandler<'_> {
             let fingerprint = &done.result.verdict.fingerprint;
             let is_first = !self.writer.state.failures.contains_key(fingerprint);
             let search = if is_first { Search::Thorough } else { Search::Guess };
-            diagnosis::diagnose(&self.pool, plan, &mut done, blame::NO_DISABLED_CHECKS, search)?;
+            diagnosis::diagnose(&self.pool, plan, &mut done, search)?;
         }
 
         let saved = if is_failure { Some(self.save_failure(plan, &done)?) } else { None };

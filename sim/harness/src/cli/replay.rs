@@ -39,9 +39,11 @@ use crate::{
         seeds::Seeds,
     },
     error::Refused,
-    exit, known,
+    exit,
+    experiment::{Experiment, Rerun, Variant},
+    known,
     plan::Nanos,
-    pool::{FinishedJob, Pool, interrupt, worker::Job},
+    pool::{FinishedJob, Pool, interrupt},
     questions::{blame, diagnosis, regression_plan::RegressionPlan, regression_test::RegressionTest},
     run::RunOptions,
     text::inline,
@@ -379,7 +381,6 @@ fn run_plans(
     let record = args.record.as_ref().map(std::path::absolute).transpose()?;
     let stop_at_ns = args.stop_at.map(|time| time.0);
     let options = RunOptions { log: args.log.clone(), record, stop_at_ns, ..RunOptions::default() };
-    let jobs = (0..).zip(plans).map(|(number, plan)| Job { options: options.clone(), ..Job::new(number, plan) });
 
     // If the user watches the run, a failure is not rerun to confirm it, because that would print the same log again.
     let is_watched = args.log.is_some() || args.stop_at.is_some();
@@ -394,14 +395,19 @@ fn run_plans(
 
     let mut results: Vec<_> = plans.iter().map(|_| None).collect();
     let bar = if is_watched { None } else { Some(progress::bar(plans.len() as u64)) };
-    pool.run(jobs, |done| {
+    let mut store = |Rerun { position, mut done, .. }| {
         if let Some(bar) = &bar {
             bar.inc(1);
         }
-        let index = usize::try_from(done.number).expect("jobs have the numbers of the files");
-        results[index] = Some(done);
+        done.number = position as u64;
+        results[position] = Some(done);
+    };
+    let mut experiment = Experiment::for_report(&pool);
+    experiment.each(plans.iter().map(|plan| Variant::with_options(plan, options.clone())), |rerun| {
+        store(rerun);
         ControlFlow::Continue(())
     })?;
+    experiment.take_early().into_iter().for_each(store);
     if let Some(bar) = &bar {
         bar.finish_and_clear();
     }
@@ -427,15 +433,14 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Fi
         // The run without faults never waits for a debugger, so it gets the ordinary timeout.
         let run_timeout = args.pool.pool(pool.system).run_timeout;
         let control_pool = Pool { log_filter: None, run_timeout, ..pool };
-        let without_checks = blame::NO_DISABLED_CHECKS;
         if args.json || args.smallest_loss || args.log.is_some() || args.record.is_some() {
-            let run_control = || blame::run_without_faults(&control_pool, plan, verdict, without_checks);
+            let run_control = || blame::run_without_faults(&control_pool, plan, verdict);
             done.blame = progress::during("running the plan without its faults", run_control)?;
         } else {
             // The bug that a regression test finds again was explained when its plan was saved.
             let is_old_bug = args.present && regression.is_reproduced_by(verdict);
             let search = if is_old_bug { Search::Guess } else { Search::Thorough };
-            diagnosis::diagnose(&control_pool, plan, done, without_checks, search)?;
+            diagnosis::diagnose(&control_pool, plan, done, search)?;
         }
     }
     if args.timeline {

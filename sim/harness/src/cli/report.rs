@@ -59,7 +59,7 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
         return Ok(exit::INTERRUPTED);
     };
     let comparisons = comparison_runs::run_all(&pool, &plan, &result, &history, None)?;
-    let blame = blame::run_without_faults(&pool, &plan, &result.verdict, blame::NO_DISABLED_CHECKS)?;
+    let blame = blame::run_without_faults(&pool, &plan, &result.verdict)?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }

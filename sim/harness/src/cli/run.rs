@@ -49,7 +49,7 @@ use crate::{
     error::Refused,
     exit, known,
     plan::Nanos,
-    pool::{Pool, interrupt, worker::Job},
+    pool::{Pool, capacity, interrupt, worker::Job},
     run::RunOptions,
     scenario::GenerateOptions,
     text::{self, counted},
@@ -120,7 +120,7 @@ pub struct Args {
 /// Arguments for the worker processes.
 #[derive(clap::Args)]
 pub struct PoolArgs {
-    /// Number of worker processes [default: number of CPUs]
+    /// Number of worker processes [default: number of CPUs, if each gets 512 MiB of memory]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// Wall-clock timeout for each run [default: 2m; for installed programs, 10m]
@@ -142,12 +142,9 @@ impl PoolArgs {
     }
 }
 
-/// Returns the number of worker processes: the value of `--jobs`, or by default one per CPU.
+/// Returns the number of worker processes: the value of `--jobs`, or as many as the host has room for.
 pub fn jobs(requested: Option<u16>) -> usize {
-    match requested {
-        Some(count) => usize::from(count),
-        None => std::thread::available_parallelism().map_or(1, usize::from),
-    }
+    requested.map_or_else(capacity::default_workers, usize::from)
 }
 
 /// Parses the value of `--run-timeout`, a duration greater than zero.
@@ -288,7 +285,12 @@ impl<'a> Jobs<'a> {
     /// faults. If that run fails, the error holds its plan.
     fn plan(&self, number: u64) -> PlanningResult {
         let (scenario, seed) = self.scenario_and_seed(number);
-        self.tested.try_plan(scenario, seed, &self.generate)
+        let planned = self.tested.try_plan(scenario, seed, &self.generate);
+        let names = &self.args.without_check;
+        if names.is_empty() {
+            return planned;
+        }
+        planned.map(|plan| self.tested.system.typed.without_checks(plan, names))
     }
 
     /// Returns the number of the job to run first. If possible, that is a job whose plan can be generated without a
@@ -327,21 +329,21 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
     let Jobs { tested, args, .. } = *jobs;
     let system = tested.system;
     let total = jobs.total();
-    let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
     let bar = progress::bar(total);
     let build = LazyCell::new(version::build_id);
-    let pool = Pool { collect_report: true, ..args.pool.confirming_pool(system) };
+    let pool = Pool { collect_report: true, keeps_disks: true, ..args.pool.confirming_pool(system) };
     let pool = tested.setup().map_or(pool, |setup| pool.with_directory_listing(setup));
     let is_test = matches!(jobs.kind, RunKind::StandaloneTest(_));
     let runner = PlanRunner {
         pool,
-        options,
+        options: RunOptions::default(),
         generate_plan: &|number| jobs.plan(number),
         will_keep: &|plan, done| {
             let is_long_suite = is_test && cases::is_long_suite(&done.result);
             !is_long_suite && !known::accepts(&plan.body.known_failures, plan, &done.result)
         },
         stop_if_setup_fails: system.needs_system_file,
+        is_ordered: args.fail_fast || args.until.is_given(),
     };
 
     let mut results = Results::default();
@@ -430,8 +432,7 @@ fn add_pages_of_known_failures(runner: &PlanRunner<'_>, results: &mut Results, o
     let build = LazyCell::new(version::build_id);
     for FailedRun { plan, done, files, .. } in results.failures.values_mut().filter(|run| run.is_known()) {
         if done.is_second_run_skipped && fingerprints.insert(done.result.verdict.fingerprint.clone()) {
-            let job = Job { options: runner.options.clone(), ..Job::new(done.number, plan) };
-            runner.pool.add_report(job, done)?;
+            runner.pool.add_report(Job::new(done.number, plan), done)?;
             *files = save::save_failure(out, plan, done, &build);
         }
     }

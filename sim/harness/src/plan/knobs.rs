@@ -224,9 +224,17 @@ pub struct Knobs {
     set: BTreeMap<usize, (&'static KnobSpec, KnobValue)>,
     /// The version of the simulated kernel, or `None` if the system has no such versions.
     kernel: Option<u32>,
+    /// The plan's `without-checks` key. Like the kernel, it is here because [`Plan`](super::Plan) cannot gain fields.
+    pub(crate) without_checks: Vec<String>,
 }
 
 impl Knobs {
+    /// Whether the plan disables any checker.
+    #[doc(hidden)]
+    pub fn disables_checks(&self) -> bool {
+        !self.without_checks.is_empty()
+    }
+
     /// Returns the version of the simulated kernel, or `None` if the system has no such versions.
     #[doc(hidden)]
     pub fn kernel(&self) -> Option<u32> {
@@ -309,7 +317,7 @@ impl Knobs {
             }
             set.insert(row, (spec, value));
         }
-        Ok(Self { set, kernel: None })
+        Ok(Self { set, ..Self::default() })
     }
 
     /// Picks up to five knobs (settings) from `table` at random, and gives each a random value within its range.
@@ -320,7 +328,7 @@ impl Knobs {
             let row = draw.stream.below(table.len() as u64) as usize;
             set.insert(row, (&table[row], table[row].random_value(draw)));
         }
-        Self { set, kernel: None }
+        Self { set, ..Self::default() }
     }
 }
 

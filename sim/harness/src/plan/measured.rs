@@ -16,7 +16,7 @@ use super::{
 /// A regression test with its measured failure rate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MeasuredTest {
-    /// The number of seeds that ran. They count from 1, and skip the plan's own.
+    /// The number of seeds that passed or had a violation. They count from 1, and skip the plan's own.
     pub seeds: u64,
     /// The seeds that reproduced the failure.
     pub failed: BTreeSet<u64>,

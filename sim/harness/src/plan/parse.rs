@@ -25,8 +25,19 @@ use crate::{
 };
 
 /// The top-level keys that a plan for any system may have, in the order in which they are printed.
-const COMMON_KEYS: &[&str] =
-    &["reenact", "scenario", "history", "seed", "defects", "test-defects", "knobs", "trigger", "steps", "recorded"];
+const COMMON_KEYS: &[&str] = &[
+    "reenact",
+    "scenario",
+    "history",
+    "seed",
+    "defects",
+    "test-defects",
+    "without-checks",
+    "knobs",
+    "trigger",
+    "steps",
+    "recorded",
+];
 
 /// An example line for each required top-level key, to show in the error if the key is missing.
 const REQUIRED_KEY_EXAMPLES: &[(&str, &str)] =
@@ -66,10 +77,12 @@ impl<S: System> Plan<S> {
         }
 
         let scenario = required_value(fields, "scenario")?.word("scenario", &scenarios)?.to_owned();
-        let knobs = match fields.spot("knobs") {
+        let mut knobs = match fields.spot("knobs") {
             Some(spot) => Knobs::read(&spot.fields("the knobs")?, S::knobs(), S::Action::KNOBS)?,
             None => Knobs::default(),
         };
+        let checkers: Vec<&str> = S::checks().iter().map(|check| check.name).collect();
+        knobs.without_checks = read_names(fields, "without-checks", "checker", &checkers)?;
         let kernel = S::Setup::KERNELS.map(|kernels| kernels.read(fields, &scenario, &knobs)).transpose()?;
         let history = fields.spot("history").map(|spot| spot.word("history", &vocabulary.histories)).transpose()?;
 

@@ -26,7 +26,11 @@ impl<S: System> fmt::Display for Plan<S> {
             write_key(&mut out, "history", |out| quote(history, out));
         }
         write_key(&mut out, "seed", |out| quote(&self.seed.to_string(), out));
-        for (key, names) in [("defects", &self.defects), ("test-defects", &self.test_defects)] {
+        for (key, names) in [
+            ("defects", &self.defects),
+            ("test-defects", &self.test_defects),
+            ("without-checks", &self.knobs.without_checks),
+        ] {
             if !names.is_empty() {
                 write_key(&mut out, key, |out| write_list(names, out, |name, out| quote(name, out)));
             }

@@ -15,6 +15,9 @@ use crate::pool::worker::is_worker;
 /// Marks a line on a worker's standard output as a status message, so that the pool does not parse it as a reply.
 pub(crate) const PREFIX: &str = "activity: ";
 
+/// The line with which a worker says that its job begins another run.
+pub(crate) const NEXT_RUN: &str = "reenact: next run";
+
 /// The progress bar stops showing a status message after this time. A run that is still going sends a newer one.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
@@ -29,6 +32,13 @@ pub fn set(text: &str) {
         let _ = writeln!(std::io::stdout(), "{PREFIX}{text}");
     } else {
         *LATEST_MESSAGE.lock() = Some((Instant::now(), text.to_owned()));
+    }
+}
+
+/// Gives the run that now begins a timeout of its own. A job may need control runs to reach its verdict.
+pub fn begin_run() {
+    if is_worker() {
+        let _ = writeln!(std::io::stdout(), "\n{NEXT_RUN}");
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
 const STDERR_TAIL_BYTES: usize = 64 * 1024;
 
 /// A child process that runs plans, one at a time. Dropping this value kills it.
-pub(super) struct Worker {
+pub(crate) struct Worker {
     child: Child,
     /// The pipe for jobs. Setting this to `None` closes it, which makes an idle worker exit.
     stdin: Option<ChildStdin>,
@@ -94,7 +94,7 @@ impl Worker {
 
     /// Closes the worker's input, waits for it to exit, and returns its exit status and standard error. Unlike
     /// [`Worker::kill`], this lets the worker write out the data that a profiler collected.
-    pub(super) fn wait(mut self) -> (std::io::Result<ExitStatus>, String) {
+    pub(crate) fn wait(mut self) -> (std::io::Result<ExitStatus>, String) {
         self.stdin = None;
         let status = self.child.wait();
         self.kill_and_join();

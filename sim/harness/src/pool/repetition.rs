@@ -83,14 +83,14 @@ fn without_verdict(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     result.last_events = first.result.last_events;
     result.timeline = first.result.timeline;
     // The run may never fail again, so keep the snapshot of its disks, from which the `open` command starts.
-    if first.result.state.is_some() {
+    if first.result.state.is_some() || first.state_file.is_some() {
         result.state = first.result.state;
         result.notes = first.result.notes;
     } else {
         result.state = second.result.state;
         result.notes = second.result.notes;
     }
-    FinishedJob::new(first.number, result, first.stderr)
+    FinishedJob { state_file: first.state_file, ..FinishedJob::new(first.number, result, first.stderr) }
 }
 
 /// Describes a run by its verdict, trace step and trace hash, to show how it differs from another run of the same plan.

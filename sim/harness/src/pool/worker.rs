@@ -13,6 +13,7 @@ use std::{
     io::{BufRead, Write},
     os::unix::process::{CommandExt as _, parent_id},
     panic::{AssertUnwindSafe, catch_unwind},
+    path::PathBuf,
     process::Command,
     time::Duration,
 };
@@ -55,12 +56,15 @@ pub struct Job {
     /// The wall-clock time after which the run should stop itself. The pool sets it.
     #[serde(default)]
     pub limit: Option<Duration>,
+    /// The directory for the [disks](super::disks) of a failing run. The pool sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disks_directory: Option<PathBuf>,
 }
 
 impl Job {
     /// Creates a job that runs `plan` with the default options.
     pub fn new(number: u64, plan: &AnyPlan) -> Self {
-        Self { number, plan: plan.to_string(), options: RunOptions::default(), limit: None }
+        Self { number, plan: plan.to_string(), options: RunOptions::default(), limit: None, disks_directory: None }
     }
 
     /// Creates a job with the default options, for a pool that runs no other job, so that its number does not matter.
@@ -134,6 +138,7 @@ fn run_job(systems: Systems, job: &Job) -> RunResult {
     match systems.parse(&job.plan) {
         Ok(plan) => {
             inject_worker_defects(&plan.test_defects);
+            super::disks::set_directory(job.disks_directory.clone());
             plan.system.backend.run(&plan, &job.options, job.limit)
         }
         Err(error) => RunResult::harness("plan", format!("the worker cannot read the plan: {error}")),

@@ -3,30 +3,13 @@
 //! A failure that needs no fault is often a mistake in the system file or its client. This *control run* detects such
 //! mistakes more reliably than any inspection of error messages could.
 
-use std::ops::ControlFlow;
-
-use crate::{
-    any::AnyPlan,
-    pool::{Pool, worker::Job},
-    report::blame::Blame,
-    run::RunOptions,
-    verdict::Verdict,
-};
-
-/// The `without_checks` argument of [`run_without_faults`] for a run in which all checkers were enabled.
-pub const NO_DISABLED_CHECKS: &[String] = &[];
+use crate::{any::AnyPlan, experiment::Experiment, pool::Pool, report::blame::Blame, verdict::Verdict};
 
 /// Runs `plan` without its faults, and compares the result with `verdict`, the result of the complete plan.
-/// `without_checks` names the checkers that were disabled in that run.
 ///
 /// The returned [`Blame`] tells the report whether the failure needs the faults. Returns `None` if `verdict` is not a
 /// violation, the system cannot remove faults, or the pool is stopped.
-pub fn run_without_faults(
-    pool: &Pool,
-    plan: &AnyPlan,
-    verdict: &Verdict,
-    without_checks: &[String],
-) -> std::io::Result<Option<Blame>> {
+pub fn run_without_faults(pool: &Pool, plan: &AnyPlan, verdict: &Verdict) -> std::io::Result<Option<Blame>> {
     if !verdict.class.is_violation() {
         return Ok(None);
     }
@@ -38,7 +21,7 @@ pub fn run_without_faults(
         // The plan has no faults, so the failing run is its own control run.
         Some(verdict.clone())
     } else {
-        run_once(pool, &control_plan, without_checks)?
+        Experiment::new(pool).one(control_plan)?.map(|control| control.done.result.verdict)
     };
     Ok(control.map(|control| from_control(plan, verdict, &control)))
 }
@@ -48,17 +31,4 @@ pub(super) fn from_control(plan: &AnyPlan, verdict: &Verdict, control: &Verdict)
     let backend = plan.system.backend;
     let advice = if control.class.is_violation() { backend.advice_without_faults(plan, control) } else { None };
     Blame::new(verdict, control, advice)
-}
-
-/// Runs a plan in a worker and returns its verdict, without checking that a failure reproduces. Returns `None` if the
-/// pool is stopped first.
-fn run_once(pool: &Pool, plan: &AnyPlan, without_checks: &[String]) -> std::io::Result<Option<Verdict>> {
-    let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
-    let pool = Pool { workers: 1, confirm_failures: false, spot_check_one_in: 0, forward_stderr: false, ..*pool };
-    let mut verdict = None;
-    pool.run(std::iter::once(Job { options, ..Job::single(plan) }), |done| {
-        verdict = Some(done.result.verdict);
-        ControlFlow::Continue(())
-    })?;
-    Ok(verdict)
 }

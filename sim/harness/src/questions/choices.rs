@@ -4,12 +4,13 @@
 //! the system file, from which each plan picks one. A plan contains only the picked value. So this module tries the
 //! other values from the campaign's system file.
 
-use std::{ops::ControlFlow, time::Instant};
+use std::time::Instant;
 
 use crate::{
     any::AnyPlan,
+    experiment::{Answer, Experiment},
     known,
-    pool::{Pool, worker::Job},
+    pool::Pool,
     questions::shrunk::ShrunkPlan,
 };
 
@@ -34,10 +35,9 @@ pub fn find(
     let Some(mut cause) = known::ingredients(known, plan, &shrunk.result) else { return Ok(None) };
     let Some(setup) = setup else { return Ok(Some(cause)) };
 
-    let pool = Pool { confirm_failures: false, spot_check_one_in: 0, ..pool };
-    let fingerprint = &shrunk.result.verdict.fingerprint;
+    let mut experiment = Experiment::new(&Pool { deadline: Some(deadline), ..pool }).about(&shrunk.result);
     for (choice, alternatives) in plan.system.typed.other_choices(plan, setup) {
-        if cause.contains(&choice) && all_reproduce(pool, &alternatives, fingerprint, deadline)? {
+        if cause.contains(&choice) && all_reproduce(&mut experiment, &alternatives)? {
             cause.retain(|ingredient| *ingredient != choice);
         }
     }
@@ -52,26 +52,13 @@ pub fn suggest(ShrunkPlan { plan, result, .. }: &ShrunkPlan, needed: &[String]) 
     parts
 }
 
-/// Runs the plans in turn, and returns whether each of them fails with this fingerprint before `deadline`.
-fn all_reproduce(pool: Pool, plans: &[AnyPlan], fingerprint: &str, deadline: Instant) -> std::io::Result<bool> {
+/// Whether each of the plans reproduces the failure with one of [`SEEDS_PER_ALTERNATIVE`] seeds.
+fn all_reproduce(experiment: &mut Experiment<'_>, plans: &[AnyPlan]) -> std::io::Result<bool> {
     for plan in plans {
-        if !reproduces(pool, plan, fingerprint, deadline)? {
+        let with_seed = |offset| AnyPlan { seed: plan.seed.wrapping_add(offset), ..plan.clone() };
+        if experiment.first((0..SEEDS_PER_ALTERNATIVE).map(with_seed), |answer, _| answer == Answer::Same)?.is_err() {
             return Ok(false);
         }
     }
     Ok(true)
-}
-
-/// Runs a plan with up to [`SEEDS_PER_ALTERNATIVE`] seeds, and returns whether any of them fails with this fingerprint.
-/// No run starts after `deadline`.
-fn reproduces(pool: Pool, plan: &AnyPlan, fingerprint: &str, deadline: Instant) -> std::io::Result<bool> {
-    let jobs = (0..SEEDS_PER_ALTERNATIVE)
-        .take_while(|_| Instant::now() < deadline)
-        .map(|number| Job::new(number, &AnyPlan { seed: plan.seed.wrapping_add(number), ..plan.clone() }));
-    let mut reproduced = false;
-    pool.run(jobs, |done| {
-        reproduced |= done.result.verdict.fingerprint == fingerprint;
-        if reproduced { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
-    Ok(reproduced)
 }

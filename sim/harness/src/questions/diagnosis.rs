@@ -3,14 +3,15 @@
 //! The system first tests its guess with a *cut plan*, which has only the suspected steps. If that fails too, the
 //! other experiments use it, because it is much cheaper than the original. No experiment changes the verdict.
 
-use std::{io, ops::ControlFlow};
+use std::io;
 
 use super::blame;
 use crate::{
     any::{AnyPlan, CutPlan, Diagnosis, Search},
+    experiment::{Experiment, Variant},
     known,
     notices::progress,
-    pool::{FinishedJob, Pool, worker::Job},
+    pool::{FinishedJob, Pool},
     questions::explanation,
     report::blame::Blame,
     result::RunResult,
@@ -18,15 +19,9 @@ use crate::{
 };
 
 /// Searches for the guilty step of a violation, and runs the plan without faults. With [`Search::Thorough`], it also
-/// does the system's other cheap experiments. `without_checks` names the checkers that were disabled in the run.
-pub fn diagnose(
-    pool: &Pool,
-    plan: &AnyPlan,
-    done: &mut FinishedJob,
-    without_checks: &[String],
-    search: Search,
-) -> io::Result<()> {
-    let diagnosis = find_cause(pool, plan, done, without_checks, search)?;
+/// does the system's other cheap experiments.
+pub fn diagnose(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob, search: Search) -> io::Result<()> {
+    let diagnosis = find_cause(pool, plan, done, search)?;
     let Diagnosis { guilty, cut, control, mut lines, fails_without_power_loss } = diagnosis;
     let (short_plan, short_result) = match &cut {
         Some(CutPlan { plan, result }) if guilty.is_some() => (plan, result),
@@ -34,7 +29,7 @@ pub fn diagnose(
     };
     done.blame = match control {
         Some(control) => Some(blame::from_control(plan, &done.result.verdict, &control)),
-        None => blame::run_without_faults(pool, short_plan, &done.result.verdict, without_checks)?,
+        None => blame::run_without_faults(pool, short_plan, &done.result.verdict)?,
     };
 
     let needs_faults = !done.blame.as_ref().is_some_and(Blame::reproduces_without_faults);
@@ -70,33 +65,21 @@ pub fn confirmed_cut(pool: &Pool, plan: &AnyPlan, result: &RunResult) -> io::Res
         return Ok(None);
     }
     let done = FinishedJob::new(0, result.clone(), String::new());
-    let Diagnosis { guilty, cut, .. } = find_cause(pool, plan, &done, blame::NO_DISABLED_CHECKS, Search::Guess)?;
+    let Diagnosis { guilty, cut, .. } = find_cause(pool, plan, &done, Search::Guess)?;
     let is_same_bug = |cut: &CutPlan| guilty.is_some() && cut.result.confirmed_parts == result.confirmed_parts;
     Ok(cut.filter(is_same_bug))
 }
 
 /// Lets the system run its experiments in the pool's workers.
-fn find_cause(
-    pool: &Pool,
-    plan: &AnyPlan,
-    done: &FinishedJob,
-    without_checks: &[String],
-    search: Search,
-) -> io::Result<Diagnosis> {
+fn find_cause(pool: &Pool, plan: &AnyPlan, done: &FinishedJob, search: Search) -> io::Result<Diagnosis> {
     if !done.result.verdict.class.is_violation() || explanation::skips_experiments() {
         return Ok(Diagnosis::default());
     }
-    let pool = Pool { workers: 1, confirm_failures: false, spot_check_one_in: 0, forward_stderr: false, ..*pool };
+    let mut experiment = Experiment::new(pool);
     let mut error = None;
     let mut run = |variant: &AnyPlan, report: bool| {
-        let options = RunOptions { without_checks: without_checks.to_vec(), report, ..RunOptions::default() };
-        let mut result = None;
-        let ran = pool.run(std::iter::once(Job { options, ..Job::single(variant) }), |finished| {
-            result = Some(finished.result);
-            ControlFlow::Continue(())
-        });
-        error = error.take().or(ran.err());
-        result.filter(|_| !pool.is_over())
+        let ran = experiment.one(Variant::with_options(variant, RunOptions { report, ..RunOptions::default() }));
+        ran.map_err(|cause| error = Some(cause)).ok()?.map(|rerun| rerun.done.result)
     };
     let backend = plan.system.backend;
     let mut diagnosis =

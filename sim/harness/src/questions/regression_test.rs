@@ -5,18 +5,15 @@
 
 pub mod measure;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-    ops::ControlFlow,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, io, ops::ControlFlow, sync::Arc};
 
+use self::measure::MEASURED_SEEDS_MAX;
 use crate::{
     any::AnyPlan,
+    experiment::{Answer, Experiment, Rerun, Why, stop_if},
     notices::progress::{Progress, Work},
     plan::measured::MeasuredTest,
-    pool::{FinishedJob, NOT_REPEATABLE, Pool, worker::Job},
+    pool::{FinishedJob, NOT_REPEATABLE, Pool},
     questions::{fix_confidence::Sightings, regression_plan::RegressionPlan},
     result::RunResult,
     run::RUN_TIMEOUT,
@@ -70,7 +67,11 @@ impl RegressionTest {
 
     /// Returns the seeds that the measurement did not use.
     pub fn fresh_seeds(&self) -> impl Iterator<Item = u64> + use<> {
-        self.regression.other_seeds().skip(self.rate().map_or(0, |rate| rate.seeds as usize))
+        // The measurement got further than its count says if some of its runs said nothing.
+        let last_failed = self.failed_seeds().last().copied().unwrap_or(0);
+        let later = self.regression.other_seeds().skip(self.rate().map_or(0, |rate| rate.seeds as usize));
+        let next = last_failed.min(MEASURED_SEEDS_MAX as u64 + 1) + 1;
+        later.filter(move |seed| *seed >= next)
     }
 
     /// Returns `count` seeds, but at most [`SEEDS_MAX`], with the likeliest to fail first.
@@ -113,41 +114,49 @@ impl RegressionTest {
 /// Returns the needed steps that have no effect with any of the seeds. There are none if a run fails.
 fn steps_always_missed(regression: &RegressionPlan, pool: Pool, seeds: &[u64]) -> io::Result<BTreeSet<usize>> {
     let mut always: BTreeSet<usize> = (1..=regression.plan.body.steps.len()).collect();
-    run_in_order(regression, Pool { confirm_failures: false, ..pool }, seeds, "for a missing event", &mut |done| {
-        let missed = regression.missed_steps(&done.result);
-        always.retain(|step| missed.iter().any(|idle| idle.step == *step));
+    let mut has_answer = false;
+    run_seeds(&mut Experiment::new(&pool), regression, seeds, "for a missing event", &mut |rerun| {
+        if rerun.answer != Answer::Unknown(Why::Host) {
+            let missed = regression.missed_steps(&rerun.done.result);
+            always.retain(|step| missed.iter().any(|idle| idle.step == *step));
+            has_answer = true;
+        }
         stop_if(always.is_empty())
     })?;
-    Ok(always)
+    Ok(if has_answer { always } else { BTreeSet::new() })
 }
 
-/// Runs a plan with each seed. `on_done` receives the results in the order of `seeds`, so that its conclusion does not
-/// depend on the number of workers. Returns a violation that finished ahead of its turn and was never delivered.
-pub fn run_in_order(
+/// Runs a plan with each seed, in order, and shows the progress under `label`.
+pub fn run_seeds(
+    experiment: &mut Experiment<'_>,
+    regression: &RegressionPlan,
+    seeds: &[u64],
+    label: &str,
+    on_run: &mut dyn FnMut(Rerun) -> ControlFlow<()>,
+) -> io::Result<()> {
+    let bar = Progress::begin(Work::Runs(None), label);
+    experiment.each(seeds.iter().map(|seed| regression.with_seed(*seed)), |rerun| {
+        bar.add_run();
+        on_run(rerun)
+    })?;
+    Ok(())
+}
+
+/// Runs a plan with each seed on the build under test. If the time runs out, `on_done` also gets a violation that
+/// finished ahead of its turn.
+pub fn test_build(
     regression: &RegressionPlan,
     pool: Pool,
     seeds: &[u64],
     label: &str,
     on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
-) -> io::Result<Option<FinishedJob>> {
-    let bar = Progress::begin(Work::Runs(None), label);
-    let mut out_of_order = BTreeMap::new();
-    let mut next = seeds.iter().peekable();
-    pool.run(seeds.iter().map(|seed| Job::new(*seed, &regression.with_seed(*seed))), |done| {
-        bar.add_run();
-        out_of_order.insert(done.number, done);
-        while let Some(done) = next.peek().and_then(|seed| out_of_order.remove(*seed)) {
-            next.next();
-            on_done(done)?;
-        }
-        ControlFlow::Continue(())
-    })?;
-    Ok(out_of_order.into_values().find(|done| done.result.verdict.class.is_violation()))
-}
-
-/// Tells the pool to stop if `is_done`.
-pub fn stop_if(is_done: bool) -> ControlFlow<()> {
-    if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+) -> io::Result<()> {
+    let mut experiment = Experiment::for_report(&Pool { keeps_disks: true, ..pool });
+    run_seeds(&mut experiment, regression, seeds, label, &mut |rerun| on_done(rerun.done))?;
+    if let Some(violation) = experiment.take_early().into_iter().find(|rerun| rerun.answer == Answer::Other) {
+        let _ = on_done(violation.done);
+    }
+    Ok(())
 }
 
 /// Whether the system started, but the run ended without a verdict before the plan's steps began.

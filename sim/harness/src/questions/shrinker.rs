@@ -2,20 +2,17 @@
 
 mod failure_rate;
 
-use std::{
-    collections::BTreeSet,
-    ops::ControlFlow,
-    sync::atomic::{AtomicU64, Ordering},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use crate::{
     any::AnyPlan,
+    experiment::{Answer, Ending, Experiment, Rerun, Variant},
     notices::progress::{self, Progress, Work},
-    pool::{Pool, interrupt, worker::Job},
+    pool::{Pool, interrupt},
     questions::shrunk::ShrunkPlan,
     report::RunHistory,
     result::RunResult,
+    run::RunOptions,
 };
 
 /// The checker name in the placeholder verdict of a run that an interruption or the end of the budget stopped.
@@ -30,22 +27,18 @@ pub struct Shrinker {
     /// The pool that runs the candidates. It need not confirm each failure, because the search verifies its final
     /// result in a fresh process.
     pub pool: Pool,
-    /// The wall-clock time after which the search starts no more candidates.
+    /// The wall-clock time at which the search abandons its candidates.
     pub deadline: Instant,
     /// The time after the deadline that the search may use to finish removing steps.
     pub spare_time: Duration,
 }
 
-/// A description of one simplification, for the progress bar, and the smaller plan to try.
-type Candidate = (String, AnyPlan);
-
-/// The outcome of running a batch of candidate plans during shrinking.
-struct BatchResult {
-    /// The index and the result of the first candidate that reproduced the failure.
-    reproduced: Option<(usize, RunResult)>,
-    /// The number of candidates up to and including that one, or the number that ran if there is none. Later candidates
-    /// may have run too, but counting them would depend on the number of workers.
-    attempts: u64,
+/// A search in progress.
+struct Shrinking<'a> {
+    experiment: Experiment<'static>,
+    best: ShrunkPlan,
+    bar: Progress,
+    on_better: &'a mut dyn FnMut(&ShrunkPlan) -> anyhow::Result<()>,
 }
 
 impl Shrinker {
@@ -70,19 +63,16 @@ impl Shrinker {
     /// Runs a plan in a fresh process, and returns the result and the data for its HTML report. With `confirm`, a
     /// failure is repeated in a second process.
     fn run_for_report(&self, plan: &AnyPlan, confirm: bool) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
-        let mut finished = None;
-        let pool = Pool { confirm_failures: confirm, collect_report: true, workers: 1, ..self.pool };
+        let pool = Pool { confirm_failures: confirm, collect_report: true, keeps_disks: false, ..self.pool };
         // A result may contain its plan. Drop the recorded outcome, as the candidates do, so that results stay
         // comparable.
         let plan = AnyPlan { recorded: None, ..plan.clone() };
-        let mut job = Job::single(&plan);
         // With `confirm`, the pool collects the report's data in the second run.
-        job.options.report = !confirm;
-        pool.run(std::iter::once(job), |done| {
-            finished = Some((done.result, done.history));
-            ControlFlow::Continue(())
-        })?;
-        Ok(finished.unwrap_or_else(|| (RunResult::harness(INTERRUPTED_CHECK, "the run was interrupted"), None)))
+        let options = RunOptions { report: !confirm, ..RunOptions::default() };
+        Ok(match Experiment::for_report(&pool).one(Variant { plan, options })? {
+            Some(Rerun { done, .. }) => (done.result, done.history),
+            None => (RunResult::harness(INTERRUPTED_CHECK, "the run was interrupted"), None),
+        })
     }
 
     /// Shrinks `plan`, and returns the smallest plan found. `first` is the result of the failing run of `plan`. Calls
@@ -97,7 +87,8 @@ impl Shrinker {
         first: RunResult,
         mut on_better: impl FnMut(&ShrunkPlan) -> anyhow::Result<()>,
     ) -> anyhow::Result<ShrunkPlan> {
-        let mut best = ShrunkPlan {
+        let experiment = Experiment::new(&self.pool).about(&first);
+        let best = ShrunkPlan {
             plan: AnyPlan { recorded: None, ..plan.clone() },
             result: first,
             history: None,
@@ -109,29 +100,20 @@ impl Shrinker {
         let bar = Progress::begin(Work::Runs(None), &format!("{} steps", plan.body.steps.len()));
         let backend = plan.system.backend;
 
-        let mut rejected = BTreeSet::new();
-        let extended = self.with_spare_time();
-        while extended.adopt_first(
-            backend.shrink_shortcuts(&best.plan, &best.result),
-            &mut best,
-            &mut rejected,
-            &bar,
-        )? {
-            on_better(&best)?;
-        }
+        let mut shrinking = Shrinking { experiment, best, bar, on_better: &mut on_better };
+
+        let last_deadline = self.deadline + self.spare_time;
+        while shrinking.try_suggestions(last_deadline, |best| backend.shrink_shortcuts(&best.plan, &best.result))? {}
 
         // Reserve time for tying the faults to events, because simplifying could use up all of it.
         let left = self.deadline.saturating_duration_since(Instant::now());
         let reserve = if plan.system.needs_system_file { left / ANCHORING_TIME_DIVISOR } else { Duration::ZERO };
         let spare_reserve = self.spare_time / ANCHORING_TIME_DIVISOR;
-        let simplifier =
-            Self { pool: self.pool, deadline: self.deadline - reserve, spare_time: self.spare_time - spare_reserve };
-        simplifier.simplify(&mut best, &mut on_better, &bar)?;
+        shrinking.simplify(self.deadline - reserve, self.spare_time - spare_reserve)?;
 
-        let deadline = (Instant::now() + spare_reserve).clamp(self.deadline, extended.deadline);
-        let anchorer = Self { deadline, ..extended };
-        anchorer.adopt_first(backend.event_anchored_plans(&best.plan, &best.result), &mut best, &mut rejected, &bar)?;
-        drop(bar);
+        let deadline = (Instant::now() + spare_reserve).clamp(self.deadline, last_deadline);
+        shrinking.try_suggestions(deadline, |best| backend.event_anchored_plans(&best.plan, &best.result))?;
+        let mut best = shrinking.finish();
         if interrupt::happened() {
             best.is_done = false;
             return Ok(best);
@@ -147,163 +129,98 @@ impl Shrinker {
         }
     }
 
-    fn with_spare_time(&self) -> Self {
-        Self { pool: self.pool, deadline: self.deadline + self.spare_time, spare_time: Duration::ZERO }
+    /// Returns the pool with the search's deadline.
+    pub fn candidate_pool(&self) -> Pool {
+        Pool { deadline: Some(self.deadline), ..self.pool }
     }
+}
 
-    /// Applies the general simplifications to `best` until none is left or time runs out: fewer steps, shorter times
-    /// and default settings. Calls `on_better` with each improvement.
+impl Shrinking<'_> {
+    /// Applies the general simplifications until none is left or time runs out: fewer steps, shorter times and default
+    /// settings. Only removing steps may use the `spare_time` after the `deadline`.
     ///
     /// Shorter times and default settings can make the failure rarer. For a system file, this therefore compares the
     /// final plan with the first one that had as few steps, and goes back to that plan if it fails clearly more often.
-    fn simplify(
-        &self,
-        best: &mut ShrunkPlan,
-        on_better: &mut dyn FnMut(&ShrunkPlan) -> anyhow::Result<()>,
-        bar: &Progress,
-    ) -> anyhow::Result<()> {
-        let system = best.plan.system;
-        let mut search = system.typed.start_shrinking(&best.plan);
+    fn simplify(&mut self, deadline: Instant, spare_time: Duration) -> anyhow::Result<()> {
+        let system = self.best.plan.system;
+        let mut search = system.typed.start_shrinking(&self.best.plan);
         // The first plan that had as few steps as the best one, before its times and settings were tidied up.
-        let mut untidy_plan = best.plan.clone();
-        let mut untidy_result = best.result.clone();
+        let mut untidy = (self.best.plan.clone(), self.best.result.clone());
         let mut has_skipped_candidates = false;
-        loop {
-            let candidates = search.attempts();
-            if candidates.is_empty() {
-                best.is_done = !has_skipped_candidates;
-                break;
-            }
+        while !search.is_finished() {
             // The last round is long and rarely removes a step, so it would only use up the spare time.
-            let may_use_spare_time = !self.spare_time.is_zero() && !search.is_in_last_round();
-            let batch = if may_use_spare_time {
-                self.run_batch_with_spare_time(&candidates, best, bar)?
-            } else {
-                self.run_batch(&candidates, &best.result, bar)?
+            let removal_deadline = if search.is_in_last_round() { deadline } else { deadline + spare_time };
+            let found = match self.find(removal_deadline, search.candidates(true))? {
+                Err(Ending::Exhausted) => self.find(deadline, search.candidates(false))?,
+                Err(_) => break,
+                found => found,
             };
-            best.attempts += batch.attempts;
-            match batch.reproduced {
-                Some((position, result)) => {
-                    let (change, plan) =
-                        candidates.into_iter().nth(position).expect("the position is below the length");
-                    bar.set_message(format!("{} steps: {change}", plan.body.steps.len()));
-                    search.report_result(Some(position));
-                    if plan.body.steps.len() < best.plan.body.steps.len() {
-                        untidy_plan = plan.clone();
-                        untidy_result = result.clone();
+            match found {
+                Ok((simplification, rerun)) => {
+                    if rerun.plan.body.steps.len() < self.best.plan.body.steps.len() {
+                        untidy = (rerun.plan.clone(), rerun.done.result.clone());
                     }
-                    best.plan = plan;
-                    best.result = result;
-                    on_better(best)?;
+                    search.adopt(simplification.clone(), &rerun.plan);
+                    self.adopt(&simplification.description, rerun)?;
                 }
-                None if interrupt::happened() => break,
-                None if Instant::now() < self.deadline => search.report_result(None),
-                None if may_use_spare_time && Instant::now() < self.deadline + self.spare_time => {
-                    has_skipped_candidates = true;
-                    search.report_result(None);
+                Err(ending) => {
+                    has_skipped_candidates |= ending != Ending::Exhausted;
+                    search.reject();
                 }
-                None => break,
             }
         }
+        // A candidate that timed out might have failed on another host.
+        self.best.is_done = search.is_finished() && !has_skipped_candidates && self.experiment.host_failures() == 0;
 
-        bar.set_message("comparing failure rates".to_owned());
+        self.bar.set_message("comparing failure rates".to_owned());
+        self.experiment.set_deadline(Some(deadline));
         // Without a system file, `confirm` can run many seeds cheaply, so the failure rate does not matter.
-        let should_compare_rates = system.needs_system_file && untidy_plan.to_string() != best.plan.to_string();
-        if should_compare_rates && self.fails_more_often(&untidy_plan, &best.plan, &best.result)? {
-            best.plan = untidy_plan;
-            best.result = untidy_result;
+        let should_compare_rates = system.needs_system_file && untidy.0.to_string() != self.best.plan.to_string();
+        if should_compare_rates && failure_rate::fails_more_often(&mut self.experiment, &untidy.0, &self.best.plan)? {
+            (self.best.plan, self.best.result) = untidy;
         }
         Ok(())
     }
 
-    /// Runs the candidates, and replaces `best` with the first that reproduces its failure. Returns whether one did.
-    ///
-    /// `rejected` holds the texts of plans that are known not to reproduce the failure. These are skipped, as are
-    /// duplicates. On success, the candidates before the adopted one are added to `rejected`.
-    fn adopt_first(
-        &self,
-        mut candidates: Vec<Candidate>,
-        best: &mut ShrunkPlan,
-        rejected: &mut BTreeSet<String>,
-        bar: &Progress,
+    /// Adopts the first of the plans that the system suggests, if one reproduces the failure. Returns whether one did.
+    fn try_suggestions(
+        &mut self,
+        deadline: Instant,
+        suggest: impl Fn(&ShrunkPlan) -> Vec<(String, AnyPlan)>,
     ) -> anyhow::Result<bool> {
-        let mut seen = BTreeSet::new();
-        candidates.retain(|(_, plan)| {
-            let text = plan.to_string();
-            !rejected.contains(&text) && seen.insert(text)
-        });
-
-        let batch = self.run_batch(&candidates, &best.result, bar)?;
-        best.attempts += batch.attempts;
-        let Some((position, result)) = batch.reproduced else { return Ok(false) };
-
-        rejected.extend(candidates[..position].iter().map(|(_, plan)| plan.to_string()));
-        let (change, plan) = candidates.swap_remove(position);
-        bar.set_message(format!("{} steps: {change}", plan.body.steps.len()));
-        best.plan = plan;
-        best.result = result;
+        let Ok((change, rerun)) = self.find(deadline, suggest(&self.best))? else { return Ok(false) };
+        self.adopt(&change, rerun)?;
         Ok(true)
     }
 
-    /// Like [`Self::run_batch`], but the leading candidates that remove steps from `best` may use the spare time.
-    fn run_batch_with_spare_time(
-        &self,
-        candidates: &[Candidate],
-        best: &ShrunkPlan,
-        bar: &Progress,
-    ) -> anyhow::Result<BatchResult> {
-        let steps = best.plan.body.steps.len();
-        let count = candidates.iter().take_while(|(_, plan)| plan.body.steps.len() < steps).count();
-        let removals = self.with_spare_time().run_batch(&candidates[..count], &best.result, bar)?;
-        if removals.reproduced.is_some() {
-            return Ok(removals);
-        }
-        let others = self.run_batch(&candidates[count..], &best.result, bar)?;
-        Ok(BatchResult {
-            reproduced: others.reproduced.map(|(position, result)| (count + position, result)),
-            attempts: removals.attempts + others.attempts,
-        })
+    /// Returns the first candidate that reproduces the failure, with its label. If the best plan reaches all its
+    /// triggers, so must the candidate. Otherwise it would prove nothing as a regression test after the fix.
+    fn find<L>(
+        &mut self,
+        deadline: Instant,
+        candidates: impl IntoIterator<Item = (L, AnyPlan)>,
+    ) -> std::io::Result<Result<(L, Rerun), Ending>> {
+        let mut labels = Vec::new();
+        let plans = candidates.into_iter().map(|(label, plan)| {
+            self.bar.add_run();
+            labels.push(label);
+            plan
+        });
+        let (needs_triggers, runs_before) = (self.best.result.is_armed(), self.experiment.runs());
+        self.experiment.set_deadline(Some(deadline));
+        let is_wanted = |answer, result: &RunResult| answer == Answer::Same && (result.is_armed() || !needs_triggers);
+        let found = self.experiment.first(plans, is_wanted)?;
+        self.best.attempts += self.experiment.runs() - runs_before;
+        Ok(found.map(|rerun| (labels.swap_remove(rerun.position), rerun)))
     }
 
-    /// Runs the candidates in parallel until the deadline, and finds the first in list order that fails in the same way
-    /// as `wanted`.
-    fn run_batch(&self, candidates: &[Candidate], wanted: &RunResult, bar: &Progress) -> anyhow::Result<BatchResult> {
-        // Once a candidate reproduces the failure, only those before it can still win.
-        let limit = AtomicU64::new(candidates.len() as u64);
-        let jobs = (0..)
-            .zip(candidates)
-            .take_while(|(number, _)| *number < limit.load(Ordering::Relaxed) && Instant::now() < self.deadline)
-            .map(|(number, (_, plan))| Job::new(number, plan));
-
-        let mut reproduced = None;
-        let mut finished = 0;
-        self.candidate_pool().run(jobs, |done| {
-            finished += 1;
-            bar.add_run();
-            if is_same_failure(&done.result, wanted) && done.number < limit.load(Ordering::Relaxed) {
-                limit.store(done.number, Ordering::Relaxed);
-                reproduced = Some((done.number as usize, done.result));
-            }
-            ControlFlow::Continue(())
-        })?;
-        let attempts = reproduced.as_ref().map_or(finished, |(position, _)| *position as u64 + 1);
-        Ok(BatchResult { reproduced, attempts })
+    fn adopt(&mut self, change: &str, Rerun { plan, done, .. }: Rerun) -> anyhow::Result<()> {
+        self.bar.set_message(format!("{} steps: {change}", plan.body.steps.len()));
+        (self.best.plan, self.best.result) = (plan, done.result);
+        (self.on_better)(&self.best)
     }
 
-    /// Returns the pool for running candidates. A pool that has a deadline aborts candidates at the search's deadline
-    /// instead. A pool without a deadline lets runs in progress finish.
-    pub fn candidate_pool(&self) -> Pool {
-        let deadline = if self.pool.deadline.is_some() { Some(self.deadline) } else { None };
-        Pool { deadline, ..self.pool }
+    fn finish(self) -> ShrunkPlan {
+        self.best
     }
-}
-
-/// Whether a candidate's run has the same verdict class and fingerprint as `wanted`. If `wanted` reached all its
-/// triggers (the events that a pass must reach), the candidate must reach them too. Otherwise it would prove nothing as
-/// a regression test after the fix. A new bug must not turn into a known one with the same fingerprint, or vice versa.
-pub fn is_same_failure(result: &RunResult, wanted: &RunResult) -> bool {
-    result.verdict.class == wanted.verdict.class
-        && result.verdict.fingerprint == wanted.verdict.fingerprint
-        && result.confirmed_parts == wanted.confirmed_parts
-        && (result.is_armed() || !wanted.is_armed())
 }

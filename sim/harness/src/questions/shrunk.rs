@@ -4,7 +4,7 @@ use crate::{
     any::{AnyPlan, Search, StrongerPlan},
     plan::{measured::MeasuredTest, to_toml_comment},
     pool::{FinishedJob, Pool, interrupt},
-    questions::{blame, diagnosis, regression_test::measure},
+    questions::{diagnosis, regression_test::measure},
     report::{RunHistory, blame::Blame, cause},
     result::RunResult,
     version,
@@ -46,7 +46,7 @@ impl ShrunkPlan {
     /// Runs the experiments that name the guilty step, for the plan's comment and its HTML report.
     pub fn diagnose(&mut self, pool: &Pool, search: Search) -> std::io::Result<()> {
         let mut done = FinishedJob::new(0, self.result.clone(), String::new());
-        diagnosis::diagnose(pool, &self.plan, &mut done, blame::NO_DISABLED_CHECKS, search)?;
+        diagnosis::diagnose(pool, &self.plan, &mut done, search)?;
         self.result = done.result;
         self.blame = done.blame;
         Ok(())

@@ -20,6 +20,7 @@ impl RunResult {
             written: None,
             differing_writes: Vec::new(),
             story: None,
+            state_file: None,
             confirmed_parts: Vec::new(),
             hints: Vec::new(),
             notes: SystemNotes::default(),

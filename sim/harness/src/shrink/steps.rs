@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Proposes removing ranges of steps: all of them, then each half, each quarter, and so on down to single steps.
-pub(super) fn removals<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
+pub(super) fn removals<S: System>(plan: &Plan<S>) -> Vec<Reduction<'_, S>> {
     let count = plan.steps.len();
     let mut reductions = Vec::new();
     let mut size = count;
@@ -23,8 +23,9 @@ pub(super) fn removals<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
                 [step] => format!("without step {}, `{}`", start + 1, step.action.kind()),
                 _ => format!("without steps {} to {}", start + 1, range.end),
             };
-            let is_single_step = range.len() == 1;
-            reductions.push(Reduction { description, plan: without_steps(plan, &range), is_single_step });
+            let removed_steps = range.len();
+            let build = Box::new(move || without_steps(plan, &range));
+            reductions.push(Reduction { description, build, removed_steps });
         }
         size = if size == 1 { 0 } else { size.div_ceil(2) };
     }
@@ -33,14 +34,15 @@ pub(super) fn removals<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
 
 /// Proposes simplifying one field of one step: giving it its default or a simpler value, or relaxing the event that the
 /// step waits for. `kept` lists the pairs of a fact and a field that must stay.
-pub(super) fn field_simplifications<S: System>(plan: &Plan<S>, kept: &[(String, String)]) -> Vec<Reduction<S>> {
+pub(super) fn field_simplifications<'a, S: System>(
+    plan: &'a Plan<S>,
+    kept: &[(String, String)],
+) -> Vec<Reduction<'a, S>> {
     let mut reductions = Vec::new();
     for (position, step) in plan.steps.iter().enumerate() {
         let mut propose = |change: &str, replacement: Step<S::Action>| {
-            let mut plan = plan.clone();
-            plan.steps[position] = replacement;
             let description = format!("step {}, `{}`: {change}", position + 1, step.action.kind());
-            reductions.push(Reduction::new(description, plan));
+            reductions.push(Reduction::new(description, plan, move |plan| plan.steps[position] = replacement));
         };
 
         for (field, action) in step.action.plainer() {

@@ -11,7 +11,7 @@ const HALVING_THRESHOLD: Nanos = Nanos::millis(100);
 
 /// Proposes making one time in one step shorter or rounder: either the time in its schedule, or a duration in its
 /// action.
-pub(super) fn reductions<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
+pub(super) fn reductions<S: System>(plan: &Plan<S>) -> Vec<Reduction<'_, S>> {
     let mut reductions = Vec::new();
     for (position, step) in plan.steps.iter().enumerate() {
         let describe =
@@ -28,18 +28,16 @@ pub(super) fn reductions<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
             candidates.insert(0, Nanos::ZERO);
         }
         for time in candidates {
-            let mut plan = plan.clone();
-            set_scheduled_time(&mut plan.steps[position].when, time);
-            reductions.push(Reduction::new(describe(label, time), plan));
+            let edit = move |plan: &mut Plan<S>| set_scheduled_time(&mut plan.steps[position].when, time);
+            reductions.push(Reduction::new(describe(label, time), plan, edit));
         }
 
         let mut durations = Vec::new();
         step.action.clone().each_time(&mut |duration| durations.push(*duration));
         for (index, duration) in durations.into_iter().enumerate() {
             for time in simpler(duration) {
-                let mut plan = plan.clone();
-                set_duration(&mut plan.steps[position].action, index, time);
-                reductions.push(Reduction::new(describe("for", time), plan));
+                let edit = move |plan: &mut Plan<S>| set_duration(&mut plan.steps[position].action, index, time);
+                reductions.push(Reduction::new(describe("for", time), plan, edit));
             }
         }
     }

@@ -19,6 +19,12 @@ use rustix::process::{Signal, getpid, getppid, kill_process};
 /// The seed of the survey.
 const SURVEY: u64 = 1000;
 
+/// The number of steps with the word `long-plans`.
+const LONG_PLAN_STEPS: u64 = 40;
+
+/// With the word `loses-after-three`, a failure needs the crashes that last this many milliseconds.
+const NEEDED_CRASHES_MS: [u64; 3] = [7, 23, 31];
+
 fn main() -> ExitCode {
     harness::cli::main::<Scripted>()
 }
@@ -34,6 +40,11 @@ impl Script {
     /// Whether the script has the word, for all seeds or as `WORD@SEED`.
     fn has(&self, word: &str, seed: u64) -> bool {
         self.0.split_whitespace().any(|own| own == word || own == format!("{word}@{seed}"))
+    }
+
+    /// Returns the number in the word `NAME=NUMBER`.
+    fn number(&self, name: &str) -> Option<u64> {
+        self.0.split_whitespace().find_map(|word| word.strip_prefix(name)?.strip_prefix('=')?.parse().ok())
     }
 }
 
@@ -77,14 +88,21 @@ static FAULTS: Scenario<Scripted> = Scenario {
     generate: |seed, _| Plan::new("faults", seed, Script::default()),
 };
 
+fn millis(count: u64) -> Nanos {
+    Nanos(count * 1_000_000)
+}
+
 fn verdict(plan: &Plan<Scripted>) -> Verdict {
     let (has, has_faults) = (|word| plan.setup.has(word, plan.seed), !plan.steps.is_empty());
     let failure = |class, check, detail| Verdict::new(class, check, detail, plan.seed, 1, 1);
+    let has_crash = |ms: &u64| plan.steps.iter().any(|step| step.action == Action::Crash { down: millis(*ms) });
+    let is_unlucky = plan.seed.is_multiple_of(plan.setup.number("one-in").unwrap_or(1));
+    let loses_after_three = has("loses-after-three") && is_unlucky && NEEDED_CRASHES_MS.iter().all(has_crash);
     if has("bad-setup") {
         Verdict::harness("starts", "the server does not start")
     } else if has("bad-client") || has("void-without-faults") && !has_faults {
         failure(Class::Harness, "client", "the client is wrong")
-    } else if has("loses") || has("loses-after-fault") && has_faults {
+    } else if has("loses") || has("loses-after-fault") && has_faults || loses_after_three {
         failure(Class::Safety, "durable", "a write is lost")
     } else if has("hangs") {
         failure(Class::Liveness, "live", "no <i>answer</i>")
@@ -123,6 +141,9 @@ impl System for Scripted {
         }
         if is_due("takes-10s") {
             std::thread::sleep(std::time::Duration::from_secs(10));
+        }
+        if let Some(count) = plan.setup.number("sleep-ms") {
+            std::thread::sleep(millis(count).duration());
         }
         let verdict = if is_due("passes") { Verdict::pass(1, 1, 1) } else { verdict(plan) };
         let mut outcome = Outcome { verdict, ..Outcome::harness("", "") };
@@ -163,8 +184,9 @@ impl System for Scripted {
                 let survey = Plan::new(scenario, SURVEY, script.clone());
                 return Err(Box::new(Unplanned::new(survey, "the survey ran out of time")));
             }
-            let crash = Step { when: When::At(Nanos::ZERO), action: Action::Crash { down: Nanos::ZERO } };
-            let steps = if script.has("no-faults", seed) { Vec::new() } else { vec![crash] };
+            let crash = |ms| Step { when: When::At(Nanos::ZERO), action: Action::Crash { down: millis(ms) } };
+            let count = if script.has("long-plans", seed) { LONG_PLAN_STEPS } else { 1 };
+            let steps = if script.has("no-faults", seed) { Vec::new() } else { (0..count).map(crash).collect() };
             Ok(Plan { steps, ..Plan::new(scenario, seed, script.clone()) })
         }))
     }

@@ -15,13 +15,16 @@ use std::{
 use super::{Cluster, HostId};
 use crate::{
     CALLS, DISK, MACHINE_DIR, MachineError, Support, crash, isolate,
-    kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
+    kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS, version::Fix},
     progress::{EndlessLoop, ProgressReporter},
     root::{self, per_machine::WRITABLE_DIRS},
 };
 
 /// The simulated time between two measurements of the disk space that a run uses.
 const SPACE_CHECK_INTERVAL_NS: u64 = 100_000_000;
+
+/// The largest disk of one machine. A failing run needs several times as much memory.
+const DISK_BYTES_MAX: u64 = 4 << 30;
 
 /// The disk space and the real time that a run may use before it ends with an error. By default there are no limits.
 #[derive(Clone, Copy, Debug, Default)]
@@ -74,7 +77,24 @@ impl Cluster {
         if self.limits.space.is_some_and(exceeds) || self.limits.is_past_deadline() {
             return Err(self.exceeded_limit_error());
         }
+        if is_check_due && self.limits.space.is_none_or(|space| space > DISK_BYTES_MAX) {
+            self.check_disk_sizes()?;
+        }
         Ok(())
+    }
+
+    /// Fails if a machine's disk is larger than [`DISK_BYTES_MAX`].
+    fn check_disk_sizes(&mut self) -> Result<(), MachineError> {
+        if !self.memory.kernel().schedule.has_fix(Fix::LargestDisk) || total_file_bytes() <= DISK_BYTES_MAX {
+            return Ok(());
+        }
+        let is_too_large = |host: &HostId| tree_bytes(&self.private_path(*host, "disk")) > DISK_BYTES_MAX;
+        let Some(host) = (0..self.hosts.len() as HostId).find(is_too_large) else { return Ok(()) };
+        let (name, limit) = (&self.hosts[host as usize].name, format_size(DISK_BYTES_MAX));
+        Err(MachineError {
+            action: format!("the disk of `{name}` holds more than {limit}"),
+            source: io::Error::new(io::ErrorKind::FileTooLarge, "no larger disk is supported; test with less data"),
+        })
     }
 
     /// Stops all programs with SIGSTOP, and returns the error for whichever of the [`Limits`] the run exceeded.

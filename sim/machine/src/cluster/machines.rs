@@ -6,6 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
+use disks::Salvaged;
+
 use super::{Cluster, HostId, Remover, file_names::FileNames, removals::RecentRemovals};
 use crate::{
     DISK, ErrorContext as _, MachineError, attributes,
@@ -92,6 +94,17 @@ impl Cluster {
     /// Starts a new boot of a machine: replaces its files with those of `disk`, and empties volatile directories such
     /// as `/tmp`. For each file that the new disk lacks, `remover` is recorded as the reason why it disappeared.
     pub(super) fn install_disk(&mut self, host: HostId, disk: Disk, remover: &Remover) -> Result<(), MachineError> {
+        self.install_disk_with(host, disk, &Salvaged::default(), remover)
+    }
+
+    /// Works like [`Self::install_disk`], but does not write the `salvaged` files again.
+    pub(super) fn install_disk_with(
+        &mut self,
+        host: HostId,
+        disk: Disk,
+        salvaged: &Salvaged,
+        remover: &Remover,
+    ) -> Result<(), MachineError> {
         if self.hosts[host as usize].boots > 0 {
             self.private_files(host).remove().context("remove the old disk")?;
             self.memory.mapped_files().close_removed();
@@ -100,7 +113,7 @@ impl Cluster {
         self.private_files(host).create(self.here_in_tmp.as_deref()).context("make the folders of a host")?;
         self.write_boot_info(host)?;
 
-        let disk = attributes::lay_out(disk, &self.private_path(host, "disk")).context("lay out the disk")?;
+        let disk = attributes::lay_out(disk, &self.private_path(host, "disk"), salvaged).context("lay out the disk")?;
         self.memory.mark_blocks_allocated(&disk).context("lay out the disk")?;
         self.register_owners(&disk);
         self.restore_initial_owners(host);

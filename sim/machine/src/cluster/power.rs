@@ -1,10 +1,14 @@
 //! Simulates a power loss and the following boot of a machine, and gives access to the current contents of its disk.
 
+use std::{collections::BTreeSet, fs, io, path::Path};
+
+use disks::Salvaged;
+
 use super::{Cluster, HostId, Remover, machines::Host};
 use crate::{
-    MachineError,
-    disk::{self, DiskModel, Draw, FileLoss, Image},
-    kernel::sources::Source,
+    DISK, ErrorContext as _, MachineError,
+    disk::{self, DiskModel, Draw, FileLoss, Image, Loss, Timed},
+    kernel::{sources::Source, version::Fix},
     record::Operation,
 };
 
@@ -47,8 +51,29 @@ impl Cluster {
         }
 
         let (shared_unsynced, shared_lost) = self.lose_power_on_shares(host, model)?;
-        self.install_disk(host, loss.after, &Remover::PowerLoss)?;
+        let salvaged = self.salvage(&loss, &operations, &self.private_path(host, "disk")).context("keep the files")?;
+        self.install_disk_with(host, loss.after, &salvaged, &Remover::PowerLoss)?;
         Ok((unsynced + shared_unsynced, lost + shared_lost))
+    }
+
+    /// Takes the files out of `directory` that need not be written again after a power loss. `operations` are those
+    /// that led to the `loss`.
+    pub(super) fn salvage(&mut self, loss: &Loss, operations: &[Timed], directory: &Path) -> io::Result<Salvaged> {
+        if !self.memory.kernel().schedule.has_fix(Fix::KeptInodes) {
+            return Ok(Salvaged::default());
+        }
+        let had_errors = BTreeSet::from_iter(operations.iter().filter_map(|(_, operation)| match operation {
+            Operation::Fault { inode, .. } => Some(*inode),
+            _ => None,
+        }));
+        // A machine's own directory has the number of its boot in its name, so this name is free.
+        let waiting = Path::new(DISK).join("salvaged");
+        fs::create_dir_all(&waiting)?;
+        let files = &*self.memory.files();
+        let is_followed = |inode| !files.was_mapped_writable(inode) && !had_errors.contains(&inode);
+        let salvaged = loss.before.salvage(&loss.after, (directory, &waiting), &is_followed)?;
+        salvaged.inodes().for_each(|inode| self.memory.reset_file(inode));
+        Ok(salvaged)
     }
 
     /// Returns the files that a machine's power loss at `at_ns` changed, apart from those on shared volumes. They are

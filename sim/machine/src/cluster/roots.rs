@@ -151,7 +151,9 @@ impl Cluster {
         self.roots.mount_source_count += 1;
         let path = Path::new(DISK).join(format!(".shared.{}", self.roots.mount_source_count));
         let files = files.into_synced();
-        let share = self.install_share(&path, files.disk, files.owners).context("make a shared folder")?;
+        let share = self
+            .install_share(&path, files.disk, files.owners, &disks::Salvaged::default())
+            .context("make a shared folder")?;
         self.roots.shares.push(share);
         Ok(path)
     }

@@ -11,6 +11,8 @@ use std::{
 
 use disks::Inode;
 
+use disks::Salvaged;
+
 use super::{Cluster, HostId, initial_files::OwnersByPath};
 use crate::{
     ErrorContext as _, MachineError, attributes,
@@ -35,9 +37,15 @@ pub(super) struct Share {
 
 impl Cluster {
     /// Creates the directory `path` with the files of `disk`, and returns the state of a shared volume for it.
-    pub(super) fn install_share(&mut self, path: &Path, disk: Disk, owners: OwnersByPath) -> io::Result<Share> {
+    pub(super) fn install_share(
+        &mut self,
+        path: &Path,
+        disk: Disk,
+        owners: OwnersByPath,
+        salvaged: &Salvaged,
+    ) -> io::Result<Share> {
         fs::create_dir(path)?;
-        let disk = attributes::lay_out(disk, path)?;
+        let disk = attributes::lay_out(disk, path, salvaged)?;
         self.memory.mark_blocks_allocated(&disk)?;
         self.register_owners(&disk);
         self.restore_owners(path, &owners);
@@ -109,8 +117,9 @@ impl Cluster {
             unsynced += loss.kept.len();
             lost += loss.lost();
 
+            let salvaged = self.salvage(&loss, &operations, &path).context("keep the files")?;
             fs::remove_dir_all(&path).context("make a shared folder")?;
-            let share = self.install_share(&path, loss.after, owners).context("make a shared folder")?;
+            let share = self.install_share(&path, loss.after, owners, &salvaged).context("make a shared folder")?;
             self.roots.shares.insert(index, share);
         }
         Ok((unsynced, lost))

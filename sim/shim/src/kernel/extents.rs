@@ -59,7 +59,7 @@ impl Extents {
     }
 
     /// Frees all of a file's allocated ranges from `offset` on.
-    pub(crate) fn truncate(&mut self, inode: u64, offset: u64) {
+    pub fn truncate(&mut self, inode: u64, offset: u64) {
         let mut index = self.newest_index(inode);
         while index != NO_EXTENT {
             let extent = &mut self.extents[index as usize];

@@ -94,6 +94,10 @@ fixes! {
     VariedMounts => 5;
     /// The cases of all runners with live results restart a test's timeout, and renew its budget of delays and stalls.
     CaseBoundaries => 5;
+    /// A file keeps its inode in a power loss, unless it was mapped writable or had a disk error.
+    KeptInodes => 5;
+    /// A run ends if one machine's disk is larger than Reenact supports.
+    LargestDisk => 5;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

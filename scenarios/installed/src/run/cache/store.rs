@@ -8,12 +8,13 @@
 
 use std::{
     fs::{self, DirBuilder, File, Permissions, TryLockError},
-    io::{self, BufRead as _, Write as _},
+    io::{self, BufRead as _, BufReader, Read as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _},
     path::PathBuf,
     time::{Duration, Instant, SystemTime},
 };
 
+use machine::Attachment;
 use rustix::process::{Resource, geteuid, getrlimit};
 use serde::{Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_128;
@@ -91,44 +92,43 @@ impl Store {
 
     /// Reads the value and the raw bytes of the entry `key`, and marks it as recently used. Returns `None` if the entry
     /// is missing or corrupted.
-    pub fn load<T: DeserializeOwned>(&self, key: &str) -> Option<(T, Vec<u8>)> {
-        let path = self.directory.join(key);
-        let mut contents = fs::read(&path).ok()?;
-        let stored_checksum = contents.split_off(contents.len().checked_sub(CHECKSUM_BYTES)?);
-        let json_length = contents.as_slice().skip_until(b'\n').ok()?;
-        let (json_line, raw_bytes) = contents.split_at(json_length);
-        if stored_checksum != checksum(key, json_line, raw_bytes) {
+    pub fn load<T: DeserializeOwned>(&self, key: &str) -> Option<(T, Attachment)> {
+        let file = File::open(self.directory.join(key)).ok()?;
+        let (mut reader, mut json_line, mut stored_checksum) = (BufReader::new(&file), Vec::new(), [0; CHECKSUM_BYTES]);
+        reader.read_until(b'\n', &mut json_line).ok()?;
+        let raw_length = file.metadata().ok()?.len().checked_sub((json_line.len() + CHECKSUM_BYTES) as u64)?;
+        let raw_bytes = Attachment::read(&mut reader.by_ref().take(raw_length)).ok()?;
+        reader.read_exact(&mut stored_checksum).ok()?;
+        if stored_checksum != checksum(key, &json_line, &raw_bytes).ok()? {
             return None;
         }
-        let value = serde_json::from_slice(json_line).ok()?;
+        let value = serde_json::from_slice(&json_line).ok()?;
 
-        let _ = File::open(path).and_then(|file| file.set_modified(SystemTime::now()));
-        contents.drain(..json_length);
-        Some((value, contents))
+        let _ = file.set_modified(SystemTime::now());
+        Some((value, raw_bytes))
     }
 
     /// Writes the entry `key`, and then evicts old entries if the cache exceeds its size limit. An entry that is too
     /// large or cannot be written is silently dropped.
-    pub fn save(&self, key: &str, value: &impl Serialize, raw_bytes: &[u8]) {
+    pub fn save(&self, key: &str, value: &impl Serialize, raw_bytes: &Attachment) {
         let json_line = serde_json::to_string(value).expect("an entry is plain data") + "\n";
-        let parts = [json_line.as_bytes(), raw_bytes, &checksum(key, json_line.as_bytes(), raw_bytes)];
-        let length = parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        let length = (json_line.len() + CHECKSUM_BYTES) as u64 + raw_bytes.length();
         // Writing beyond `RLIMIT_FSIZE` would kill this process.
         let file_size_limit = getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX);
         if length > self.bytes_max.min(file_size_limit) {
             return;
         }
 
-        let _ = self.write_atomically(key, &parts);
+        let _ = self.write_atomically(key, json_line.as_bytes(), raw_bytes);
         self.evict();
     }
 
-    /// Writes `parts` to a temporary file, and renames it to `key`, so that no reader sees a partial entry.
-    fn write_atomically(&self, key: &str, parts: &[&[u8]]) -> io::Result<()> {
+    /// Writes an entry to a temporary file, and renames it to `key`, so that no reader sees a partial entry.
+    fn write_atomically(&self, key: &str, json_line: &[u8], raw_bytes: &Attachment) -> io::Result<()> {
         let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
-        for part in parts {
-            file.write_all(part)?;
-        }
+        file.write_all(json_line)?;
+        raw_bytes.write_to(&mut file)?;
+        file.write_all(&checksum(key, json_line, raw_bytes)?)?;
         // The kernel's own timestamps are too coarse to tell which entry was used last.
         file.as_file().set_modified(SystemTime::now())?;
         file.persist(self.directory.join(key))?;
@@ -159,7 +159,7 @@ impl Store {
 }
 
 /// Returns the checksum of a cache entry. It covers the key, so a file under the wrong name counts as corrupted.
-fn checksum(key: &str, json_line: &[u8], raw_bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    let hashes = [key.as_bytes(), json_line, raw_bytes].map(|part| xxh3_128(part).to_le_bytes());
-    xxh3_128(hashes.as_flattened()).to_le_bytes()
+fn checksum(key: &str, json_line: &[u8], raw_bytes: &Attachment) -> io::Result<[u8; CHECKSUM_BYTES]> {
+    let hashes = [xxh3_128(key.as_bytes()), xxh3_128(json_line), raw_bytes.hash()?].map(u128::to_le_bytes);
+    Ok(xxh3_128(hashes.as_flattened()).to_le_bytes())
 }

@@ -76,7 +76,7 @@ fn into_setup_mistake(mut result: RunResult, check: &str, message: String) -> Ru
     let stats = &result.stats;
     let verdict = Verdict::new(Class::Harness, check, message, stats.steps, stats.simulated_ns, result.trace_hash);
     result.set_verdict(verdict);
-    result.state = None;
+    (result.state, result.state_file) = (None, None);
     result.notes = SystemNotes::default();
     result.timeline.clear();
     result

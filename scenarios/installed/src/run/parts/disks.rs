@@ -3,12 +3,9 @@
 //! A node's `once` command does slow setup, such as initialising a database. `run/once` runs it in a separate process,
 //! and many runs then start from a copy of the resulting disk.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf};
 
-use machine::{
-    cluster::HostId,
-    disk::{Disk, Image},
-};
+use machine::{Attachment, cluster::HostId, disk::Disk};
 use serde::{Deserialize, Serialize};
 
 use crate::run::core::{Core, RunError, Stop, fail};
@@ -16,9 +13,12 @@ use crate::run::core::{Core, RunError, Stop, fail};
 /// The disk that a node's one-time setup command (`once`), such as `initdb`, left behind, from which runs start.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct PreparedDisk {
-    /// The serialized disk [`Image`]. These bytes are sent to an isolated process after the JSON of its request.
+    /// The serialized disk [`Image`](machine::disk::Image). An isolated process gets it after the JSON of its request.
     #[serde(skip)]
-    pub bytes: Arc<Vec<u8>>,
+    pub bytes: Attachment,
+    /// In the isolated process, the decoded `bytes`. All nodes of a kind share its memory.
+    #[serde(skip)]
+    pub image: Option<Disk>,
     /// The length of `bytes`, which tells the receiver how much to read.
     pub length: usize,
     /// The host files that the command used.
@@ -43,7 +43,7 @@ pub fn install_prepared_disk<'d>(
         Some(Err(why)) => return fail("node-setup", format!("`once` of `{kind}` fails: {why}")),
         None => return Ok(&[]),
     };
-    let image = Image::from_bytes(&prepared.bytes).expect("the same program has written the bytes");
-    core.cluster.replace_disk(node as HostId, Disk::from(image))?;
+    let disk = prepared.image.clone().expect("the same program has written the bytes");
+    core.cluster.replace_disk(node as HostId, disk)?;
     Ok(&prepared.notes)
 }

@@ -11,7 +11,7 @@ use machine::Bytecode;
 
 use super::sharing::{RecordingError, record_once};
 use crate::{
-    run::{Job, Purpose, script, workloads},
+    run::{Job, Purpose, RunError, script, workloads},
     spec::{Installed, SystemFile, kernel, knobs, test},
 };
 
@@ -32,7 +32,7 @@ pub(in crate::run) fn for_plan(
     recording.knobs.reset(knobs::COUNT_JUMPS.name());
     let (mut bytecode, bytes): (Bytecode, _) =
         record_once(&recording, Purpose::RecordingBytecode, as_ordinary_user, limit)?;
-    bytecode.bytes = bytes.into();
+    bytecode.bytes = bytes.to_vec().map_err(|error| RunError::IsolatedProcess(error.to_string()))?.into();
     Ok(bytecode)
 }
 

@@ -88,7 +88,7 @@ pub(super) fn record_once<T: Serialize + DeserializeOwned>(
     purpose: Purpose,
     as_ordinary_user: bool,
     limit: Option<Duration>,
-) -> Result<(T, Vec<u8>), RecordingError> {
+) -> Result<(T, machine::Attachment), RecordingError> {
     let record = || {
         let job = Job::new(recording, purpose, as_ordinary_user, limit);
         let (response, bytes) = job.run_with_bytes::<Option<T>>(recording, &RunOptions::default())?;

@@ -21,6 +21,6 @@ pub(in crate::run) fn for_plan(plan: &Plan<Installed>) -> Survey {
     let survey = || Survey::new(&project, project_files::is_hidden_from_shell_test);
     let Ok(command) = invocation_id() else { return survey() };
     let identity = ("survey", command, project.as_os_str());
-    let Ok((shared, _)) = cache::share::<_, Infallible>(&identity, || Ok((survey(), Vec::new())));
+    let Ok((shared, _)) = cache::share::<_, Infallible>(&identity, || Ok((survey(), machine::Attachment::default())));
     shared
 }

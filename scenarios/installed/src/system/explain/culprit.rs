@@ -114,10 +114,8 @@ impl<'a> Experiments<'a, '_> {
     fn run(&mut self, plan: &Plan<Installed>, with_story: bool) -> Option<RunResult> {
         let text = plan.to_string();
         if !self.results.contains_key(&text) {
-            let mut result = (self.run)(&self.original.erase_plan(plan.clone()), with_story)?;
+            let result = (self.run)(&self.original.erase_plan(plan.clone()), with_story)?;
             self.calls += result.verdict.step;
-            // `shrink` may start from a cut, and then compares its disks with those of another run.
-            result.state = result.state.filter(|_| with_story);
             self.results.insert(text.clone(), result);
         }
         let has_verdict = |result: &&RunResult| !matches!(result.verdict.class, Class::Harness | Class::Inconclusive);

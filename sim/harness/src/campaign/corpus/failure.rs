@@ -110,6 +110,9 @@ pub struct FailureRecord {
     /// The fault and the file or function that experiments confirmed. Reports group failures by it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) confirmed_cause: Option<Cause>,
+    /// The fault and the file that the failing run alone suggests. A campaign keeps a plan for each.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) guessed_cause: Option<Cause>,
     /// The most recent replay of the saved plans by a later campaign.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
@@ -328,6 +331,7 @@ impl FailureRecord {
             confirmed_parts: done.result.confirmed_parts.clone(),
             hints: if is_known { Vec::new() } else { done.result.hints.clone() },
             confirmed_cause: done.result.confirmed_cause().cloned(),
+            guessed_cause: done.result.guessed_cause().cloned(),
             replay: None,
         }
     }
@@ -358,6 +362,7 @@ impl FailureRecord {
             hints: Vec::new(),
             cause: None,
             confirmed_cause: None,
+            guessed_cause: None,
             replay: None,
         })
     }
@@ -382,6 +387,11 @@ impl FailureRecord {
                 self.first_campaign = self.first_campaign.min(other.first_campaign);
             }
         }
+    }
+
+    /// Whether this run suggests a cause that `other` does not.
+    pub fn has_other_guess_than(&self, other: &Self) -> bool {
+        self.guessed_cause.is_some() && self.guessed_cause != other.guessed_cause
     }
 
     /// Whether experiments confirmed different causes for the two failures.

@@ -192,7 +192,8 @@ impl Corpus {
 /// get its own directory. This applies if one fingerprint can stand for several bugs.
 ///
 /// For a failure that the user tolerates, one plan per `known` entry is enough. Other failures are saved until the
-/// current campaign reaches [`PLANS_PER_CAUSE_MAX`] or [`UNEXPLAINED_PLANS_MAX`].
+/// current campaign reaches [`PLANS_PER_CAUSE_MAX`] or [`UNEXPLAINED_PLANS_MAX`]. The first run that suggests a cause
+/// is always saved.
 fn find_representative<'a>(
     record: &FailureRecord,
     same_fingerprint: &'a [CorpusFailure],
@@ -210,6 +211,9 @@ fn find_representative<'a>(
         .filter(|saved| saved.record.campaign == record.campaign && !saved.record.is_known(known))
         .collect();
     let records = || this_campaign.iter().map(|saved| &saved.record);
+    if records().all(|saved| record.has_other_guess_than(saved)) {
+        return None;
+    }
     let unexplained = records().filter(|saved| !records().any(|other| other.explains(saved))).count();
     if unexplained >= UNEXPLAINED_PLANS_MAX {
         return this_campaign.first().copied();

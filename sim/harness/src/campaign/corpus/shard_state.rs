@@ -62,6 +62,9 @@ pub struct ShardState {
     pub totals: Totals,
     /// How many seeds failed with each fingerprint.
     pub failures: BTreeMap<String, Found>,
+    /// The finished seeds whose runs the host ended, with their fingerprints. A later run of one replaces that result.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ended_by_host: Vec<(u64, String)>,
     /// Whether this shard replayed the failures of earlier campaigns. Only one shard in a corpus needs to.
     #[serde(default)]
     pub has_replayed: bool,
@@ -89,6 +92,7 @@ impl ShardState {
             finished: Intervals::default(),
             totals: Totals::default(),
             failures: BTreeMap::new(),
+            ended_by_host: Vec::new(),
             has_replayed: false,
             still_fail: BTreeSet::new(),
             used_files: UsedFiles::default(),
@@ -123,11 +127,16 @@ impl ShardState {
             return;
         }
         let is_new = self.finished.insert(self.shard.position(run.seed));
-        if !is_new {
+        if !is_new && !self.forget_unfinished_run(run.seed) {
             return;
         }
 
-        self.totals.add(run);
+        if run.is_ended_by_host && !run.is_known {
+            self.totals.add_unfinished();
+            self.ended_by_host.push((run.seed, run.fingerprint.clone()));
+        } else {
+            self.totals.add(run);
+        }
         if let Some(fingerprint) = run.failure_fingerprint() {
             let by_ingredients = run.ingredients.iter().map(|ingredients| (ingredients.clone(), 1)).collect();
             let found = Found { count: 1, seeds: vec![run.seed], by_ingredients };
@@ -135,10 +144,24 @@ impl ShardState {
         }
     }
 
+    /// If the host ended the run of this seed, removes its result and returns true.
+    fn forget_unfinished_run(&mut self, seed: u64) -> bool {
+        let Some(index) = self.ended_by_host.iter().position(|(other, _)| *other == seed) else { return false };
+        let (_, fingerprint) = self.ended_by_host.remove(index);
+        self.totals.remove_unfinished();
+        if let Some(found) = self.failures.get_mut(&fingerprint) {
+            found.count = found.count.saturating_sub(1);
+            found.seeds.retain(|other| *other != seed);
+        }
+        self.failures.retain(|_, found| found.count > 0);
+        true
+    }
+
     /// Adds the results of the same shard from another corpus. The two states must have no finished seed in common.
     pub fn merge(&mut self, other: &ShardState) {
         self.finished.merge(&other.finished);
         self.totals.merge(&other.totals);
+        self.ended_by_host.extend_from_slice(&other.ended_by_host);
         self.used_files.merge(&other.used_files);
         self.still_fail.extend(other.still_fail.iter().cloned());
         for (fingerprint, found) in &other.failures {
@@ -252,6 +275,8 @@ pub struct ShardWriter {
     /// The current state, including the runs that are only in the journal. Direct changes to it reach the disk at the
     /// next checkpoint.
     pub state: ShardState,
+    /// The seeds whose runs the host ended in an earlier process, and that this one has not run again.
+    pub retries: BTreeSet<u64>,
     files: ShardFiles,
     /// The journal, opened for appending.
     journal: File,
@@ -283,7 +308,8 @@ impl ShardWriter {
             .append(true)
             .open(&files.journal)
             .with_context(|| format!("cannot write {}", files.journal.display()))?;
-        let mut writer = Self { state, files, journal, journal_bytes: 0, state_bytes: 0, _lock: lock };
+        let retries = state.ended_by_host.iter().map(|(seed, _)| *seed).collect();
+        let mut writer = Self { state, retries, files, journal, journal_bytes: 0, state_bytes: 0, _lock: lock };
         writer.checkpoint()?;
         Ok(writer)
     }
@@ -300,6 +326,7 @@ impl ShardWriter {
         }
         self.journal_bytes += line.len() as u64;
         self.state.add(run);
+        self.retries.remove(&run.seed);
         if self.journal_bytes > CHECKPOINT_JOURNAL_BYTES_MIN.max(self.state_bytes) {
             self.checkpoint()?;
         }

@@ -339,6 +339,7 @@ mod tests {
             hints: Vec::new(),
             cause: None,
             confirmed_cause: None,
+            guessed_cause: None,
             replay: Some(Replay { identity_digest: identity().digest(), result: ReplayResult::Gone }),
         };
         CorpusFailure {

@@ -1,6 +1,6 @@
 //! Finds the build from before a fix, and measures a plan's regression test on it.
 
-use std::{ops::ControlFlow, path::Path, time::Instant};
+use std::{path::Path, time::Instant};
 
 use super::RUNS_DEFAULT;
 use crate::{
@@ -8,12 +8,10 @@ use crate::{
     campaign::save,
     cli::output,
     error::Refused,
+    experiment::Experiment,
     plan::measured::MeasuredTest,
     pool::{Pool, interrupt},
-    questions::{
-        regression_plan::RegressionPlan,
-        regression_test::{measure, run_in_order},
-    },
+    questions::{regression_plan::RegressionPlan, regression_test::measure},
 };
 
 /// The build from before the fix.
@@ -60,12 +58,9 @@ impl OldBuild {
     pub fn measure(&self, saved: &AnyPlan, runs: Option<usize>) -> anyhow::Result<Option<MeasuredTest>> {
         let pool = self.limited_pool();
         let own = RegressionPlan { plan: self.plan.clone(), ..RegressionPlan::pinned(saved) };
-        let mut failure = None;
         // The second run of a failure collects its story, which names the suspected steps.
-        run_in_order(&own, Pool { confirm_failures: true, ..pool }, &[saved.seed], "on the old build", &mut |done| {
-            failure = Some(done.result).filter(|result| own.is_reproduced_by(&result.verdict));
-            ControlFlow::Continue(())
-        })?;
+        let rerun = Experiment::for_report(&Pool { confirm_failures: true, ..pool }).one(own.with_seed(saved.seed))?;
+        let failure = rerun.map(|rerun| rerun.done.result).filter(|result| own.is_reproduced_by(&result.verdict));
         let Some(failure) = failure else { return Ok(None) };
         let measured = measure::measure(pool, &self.plan, &failure, Vec::new(), runs.unwrap_or(RUNS_DEFAULT))?;
         Ok(measured.filter(|_| !interrupt::happened()))

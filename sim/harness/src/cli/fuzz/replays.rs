@@ -14,8 +14,9 @@ use crate::{
         reader::Reader,
     },
     cli::output::progress,
+    experiment::{Experiment, Rerun},
     known,
-    pool::{FinishedJob, Pool, interrupt, worker::Job},
+    pool::{FinishedJob, interrupt},
     questions::regression_plan::{RETRY_SEEDS, RegressionPlan},
     verdict::Class,
 };
@@ -222,21 +223,19 @@ impl Replayer<'_> {
     /// Runs plans in the pool with a progress bar, and returns their results in order. Each result's `number` is the
     /// index of its plan; some results are missing after an interruption.
     fn run_plans(&mut self, plans: &[&AnyPlan]) -> std::io::Result<Vec<FinishedJob>> {
-        let jobs: Vec<Job> = (0..).zip(plans).map(|(number, plan)| Job::new(number, plan)).collect();
-        let bar = progress::bar(jobs.len() as u64);
+        let bar = progress::bar(plans.len() as u64);
         bar.set_message("of earlier failures");
 
         let mut finished = Vec::new();
-        Pool { spot_check_one_in: 0, ..self.campaign.pool }.run(jobs.into_iter(), |mut done| {
+        let variants = plans.iter().copied().cloned();
+        Experiment::for_report(&self.campaign.pool).each(variants, |Rerun { position, plan, mut done, .. }| {
             bar.inc(1);
-            let plan = plans[done.number as usize];
-            self.used_files.extend(self.campaign.source.take_used_files(plan, &mut done.result));
+            done.number = position as u64;
+            self.used_files.extend(self.campaign.source.take_used_files(&plan, &mut done.result));
             finished.push(done);
             ControlFlow::Continue(())
         })?;
         bar.finish_and_clear();
-
-        finished.sort_by_key(|done| done.number);
         Ok(finished)
     }
 }

@@ -127,7 +127,13 @@ fn next_to_shrink(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> a
     };
     let count_shrunk_duplicates = |failure: &CorpusFailure| {
         let others = failures.iter().filter(|other| other.dir != failure.dir && is_current(&other.record));
-        others.filter(|other| other.record.shrunk.is_some() && other.record.explains(&failure.record)).count()
+        others
+            .filter(|other| {
+                other.record.shrunk.is_some()
+                    && other.record.explains(&failure.record)
+                    && !failure.record.has_other_guess_than(&other.record)
+            })
+            .count()
     };
     let needs_shrinking = |failure: &&CorpusFailure| {
         let record = &failure.record;

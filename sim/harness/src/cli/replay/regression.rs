@@ -12,10 +12,11 @@ use crate::{
     campaign::{exit_status::Assessment, failure_text, save},
     cli::output,
     exit,
+    experiment::stop_if,
     pool::{FinishedJob, Pool, interrupt},
     questions::{
         regression_plan::{RETRY_SEEDS, may_hide_failure},
-        regression_test::{RegressionTest, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_in_order, stop_if},
+        regression_test::{RegressionTest, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, test_build},
     },
     result::RunResult,
     text::{counted, inline},
@@ -106,7 +107,7 @@ fn run_seeds(test: &RegressionTest, pool: Pool, runs: &mut SeedRuns<'_>) -> std:
     let futile_after = if test.rate().is_some() { needed.max(RETRY_SEEDS as u64) } else { RETRY_SEEDS as u64 };
     let mut finished = 0;
     let mut setup_failures = 0;
-    let undelivered = run_in_order(&test.regression, pool, &seeds, "with other seeds", &mut |mut done| {
+    test_build(&test.regression, pool, &seeds, "with other seeds", &mut |mut done| {
         finished += 1;
         test.regression.validate_pass(&mut done.result);
         if test.has_flaky_setup() && fails_in_setup(&done.result) {
@@ -117,10 +118,6 @@ fn run_seeds(test: &RegressionTest, pool: Pool, runs: &mut SeedRuns<'_>) -> std:
         let is_futile = runs.passes() == 0 && finished >= futile_after;
         stop_if(runs.first_failure().is_some() || runs.passes() >= needed || is_futile)
     })?;
-    if let Some(mut done) = undelivered.filter(|_| runs.first_failure().is_none()) {
-        test.regression.validate_pass(&mut done.result);
-        runs.add(done);
-    }
     Ok(setup_failures)
 }
 

@@ -3,10 +3,7 @@
 //! A failure that depends on a race needs the right timing. That timing changes with the seed, and also with the
 //! versions of the programs involved, so a single run says little.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     any::AnyPlan,
@@ -19,8 +16,9 @@ use crate::{
         output::{self, progress},
         seeds::Seeds,
     },
+    experiment::{Experiment, stop_if},
     known,
-    pool::{FinishedJob, Pool, worker::Job},
+    pool::{FinishedJob, Pool},
     questions::{
         blame,
         regression_plan::{RegressionPlan, may_hide_failure},
@@ -112,7 +110,7 @@ impl<'a> SeedRuns<'a> {
         self.run(&mut extra_seed.into_iter().chain(seeds.iter()), total, &should_stop)
     }
 
-    /// Tries a few more seeds, one at a time, until a run passes or fails. This happens only if every run so far proved
+    /// Tries a few more seeds, until a run passes or fails. This happens only if every run so far proved
     /// nothing, and one of them missed a needed step or a trigger. Returns whether there were any seeds to try.
     pub fn retry_missed_steps(&mut self) -> std::io::Result<bool> {
         if self.has_conclusive_run() || !self.missed_needed_step {
@@ -123,11 +121,7 @@ impl<'a> SeedRuns<'a> {
         let retries_left = self.regression.retry_seeds().saturating_sub(self.seeds.len() - 1);
         let unused = self.regression.other_seeds().filter(|seed| !self.seeds.contains(seed));
         let seeds: Vec<u64> = unused.take(retries_left).collect();
-        for seed in &seeds {
-            if !self.has_conclusive_run() && !self.pool.is_over() {
-                self.run(&mut std::iter::once(*seed), 1, &Self::has_conclusive_run)?;
-            }
-        }
+        self.run(&mut seeds.iter().copied(), seeds.len() as u64, &Self::has_conclusive_run)?;
         Ok(!seeds.is_empty())
     }
 
@@ -150,19 +144,21 @@ impl<'a> SeedRuns<'a> {
     /// returns true. `total` is the length of the progress bar.
     fn run(
         &mut self,
-        seeds: &mut (dyn Iterator<Item = u64> + Send),
+        seeds: &mut dyn Iterator<Item = u64>,
         total: u64,
         should_stop: &dyn Fn(&Self) -> bool,
     ) -> std::io::Result<()> {
         let regression = self.regression;
-        let pool = self.pool;
+        let mut experiment = Experiment::for_report(&self.pool);
         let bar = progress::bar(total);
-        pool.run(seeds.map(|seed| Job::new(seed, &regression.with_seed(seed))), |mut done| {
+        let mut add = |mut done: FinishedJob| {
             bar.inc(1);
             regression.validate_pass(&mut done.result);
             self.add(done);
-            if should_stop(self) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
+            stop_if(should_stop(self))
+        };
+        experiment.each(seeds.map(|seed| regression.with_seed(seed)), |rerun| add(rerun.done))?;
+        let _ = experiment.take_early().into_iter().try_for_each(|rerun| add(rerun.done));
         bar.finish_and_clear();
         Ok(())
     }
@@ -213,8 +209,7 @@ impl<'a> SeedRuns<'a> {
         let inconclusive = self.inconclusive.first.as_ref().filter(|done| show_inconclusive && is_worth_showing(done));
         if let Some(done) = self.failed.first.as_ref().or(inconclusive) {
             let plan = self.regression.with_seed(done.number);
-            let control =
-                blame::run_without_faults(&self.pool, &plan, &done.result.verdict, blame::NO_DISABLED_CHECKS)?;
+            let control = blame::run_without_faults(&self.pool, &plan, &done.result.verdict)?;
             output::print(&add_to_report(
                 control.as_ref(),
                 &failure_text::short_report(&plan, &done.result, &done.stderr),

@@ -1,14 +1,13 @@
 //! Shows what happened to the steps of a replayed plan: which were late or had no effect, and the output of
 //! `--timeline`.
 
-use std::ops::ControlFlow;
-
 use super::LogFilter;
 use crate::{
     any::AnyPlan,
     evidence::Row,
+    experiment::{Experiment, Variant},
     plan::Nanos,
-    pool::{Pool, worker::Job},
+    pool::Pool,
     recorder::full_timeline::{TIMELINE_LOG_FILTER, VERBOSE_TIMELINE_LOG_FILTER},
     result::RunResult,
     run::RunOptions,
@@ -35,12 +34,8 @@ pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
 /// `regions` (ids of the store's key ranges) are given, the events that processes report must also concern one of them.
 pub(super) fn timeline(pool: Pool, plan: &AnyPlan, filter: &LogFilter, regions: &[u64]) -> anyhow::Result<String> {
     let log = Some(if regions.is_empty() { TIMELINE_LOG_FILTER } else { VERBOSE_TIMELINE_LOG_FILTER }.to_owned());
-    let job = Job { options: RunOptions { log, ..RunOptions::default() }, ..Job::single(plan) };
-    let mut lines = Vec::new();
-    Pool { forward_stderr: false, ..pool }.run([job].into_iter(), |done| {
-        lines = done.result.timeline;
-        ControlFlow::Continue(())
-    })?;
+    let rerun = Experiment::new(&pool).one(Variant::with_options(plan, RunOptions { log, ..RunOptions::default() }))?;
+    let mut lines = rerun.map(|rerun| rerun.done.result.timeline).unwrap_or_default();
 
     let mut text = "  timeline:\n".to_owned();
     for region in regions {

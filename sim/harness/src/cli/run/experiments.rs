@@ -20,7 +20,6 @@ use crate::{
     questions::{blame, diagnosis, explanation, round},
     report::RunHistory,
     result::{RunResult, cause::Cause},
-    run::RunOptions,
     version,
 };
 
@@ -55,8 +54,8 @@ enum GroupKey {
 
 impl Symptom {
     pub fn from_result(result: &RunResult) -> Self {
-        let guess = result.likeliest_damage().filter(|_| !explanation::skips_experiments());
-        Self { fingerprint: result.verdict.fingerprint.clone(), guess: guess.and_then(|damage| damage.cause.clone()) }
+        let guess = result.guessed_cause().filter(|_| !explanation::skips_experiments()).cloned();
+        Self { fingerprint: result.verdict.fingerprint.clone(), guess }
     }
 }
 
@@ -93,7 +92,7 @@ pub(super) fn examine(
         if is_large_suite {
             large_suites += 1;
             if large_suites <= FAILURES_IN_FULL {
-                progress::during("repeating the suite", || repeat_suite(pool, plan, done, &args.without_check))?;
+                progress::during("repeating the suite", || repeat_suite(pool, plan, done))?;
                 *files = save::save_failure(&args.out, plan, done, &build);
             }
             continue;
@@ -101,14 +100,14 @@ pub(super) fn examine(
 
         // Without a damaged file, the best guess is the whole round in which the run failed.
         if (done.result.likeliest_damage().is_none() || explanation::skips_experiments())
-            && let Some(single_round) = round::run_failing_round(pool, plan, done, &args.without_check)?
+            && let Some(single_round) = round::run_failing_round(pool, plan, done)?
         {
             let whole_plan = plan.to_saved_text(&done.result, &build);
             (*plan, *done) = single_round;
             done.whole_plan = Some(whole_plan);
         }
         let search = if *tested == 1 && groups.len() < FAILURES_IN_FULL { Search::Thorough } else { Search::Guess };
-        diagnosis::diagnose(pool, plan, done, &args.without_check, search)?;
+        diagnosis::diagnose(pool, plan, done, search)?;
         groups.insert(GroupKey::from_result(&done.result));
         if done.blame.is_some() || done.result.story.is_some() {
             *files = save::save_failure(&args.out, plan, done, &build);
@@ -118,12 +117,11 @@ pub(super) fn examine(
 }
 
 /// Gives the failure of a large suite its second run, unless it had one, and its run without faults.
-fn repeat_suite(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob, without_checks: &[String]) -> std::io::Result<()> {
+fn repeat_suite(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob) -> std::io::Result<()> {
     if done.is_second_run_skipped {
-        let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
-        pool.add_report(Job { options, ..Job::new(done.number, plan) }, done)?;
+        pool.add_report(Job::new(done.number, plan), done)?;
     }
-    done.blame = blame::run_without_faults(pool, plan, &done.result.verdict, without_checks)?;
+    done.blame = blame::run_without_faults(pool, plan, &done.result.verdict)?;
     Ok(())
 }
 

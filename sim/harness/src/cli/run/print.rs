@@ -368,6 +368,9 @@ fn failed_runs_as_json(runs: &[&FailedRun]) -> Vec<serde_json::Value> {
     objects
 }
 
+/// `--json` has a larger `.state` file only as the path in `state`, and not as the text in `outcome.state`.
+const JSON_STATE_BYTES_MAX: u64 = 512 << 20;
+
 /// Returns the `--json` object for a failed run: the fields of any run, plus the result of the same plan without
 /// faults, and the paths of its saved files. If saving failed, `not-kept` holds the text of the plan.
 fn failed_run_as_json(run @ FailedRun { plan, done, files, .. }: &FailedRun) -> serde_json::Value {
@@ -376,6 +379,11 @@ fn failed_run_as_json(run @ FailedRun { plan, done, files, .. }: &FailedRun) -> 
     // counts.
     let mut outcome = Outcome::from(RunResult { evidence: Evidence::default(), ..done.result.clone() });
     outcome.stats.coverage.points_reached.extend(released::legacy_counts(plan.system, &done.result.evidence, |_| true));
+    if let Some(file) = done.state_file.as_ref().and_then(|state| state.open().ok())
+        && file.metadata().is_ok_and(|metadata| metadata.len() <= JSON_STATE_BYTES_MAX)
+    {
+        outcome.state = std::io::read_to_string(file).ok();
+    }
 
     let mut object = output::json::run(plan, &done.result);
     object["history"] = json!(plan.history);
@@ -388,6 +396,7 @@ fn failed_run_as_json(run @ FailedRun { plan, done, files, .. }: &FailedRun) -> 
     object["cut_plan"] = json!(files.and_then(|files| files.cut.as_ref()));
     object["report"] = json!(files.map(|files| &files.report));
     object["page"] = json!(files.and_then(|files| files.page.as_ref()));
+    object["state"] = json!(files.and_then(|files| files.state.as_ref()));
     object["not-kept"] = json!(files.is_none().then(|| plan.to_string()));
     object
 }

@@ -8,9 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{MISS_CHANCE, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_in_order, stop_if};
+use super::{MISS_CHANCE, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_seeds};
 use crate::{
     any::{AnyPlan, StrongerPlan},
+    experiment::{Answer, Experiment, Why, stop_if},
     notices,
     plan::{Needs, Recorded, measured::MeasuredTest},
     pool::{FinishedJob, Pool, interrupt},
@@ -36,7 +37,7 @@ const TURNS_MAX: usize = 24;
 /// A variant wins at once if its [`Candidate::score`] reaches this, as after 4 failures of 4, or 5 of 6.
 const WINNING_SCORE: f64 = 0.8;
 
-/// The wall-clock time that a run gets at least, if the deadline allows. A run that takes too long counts as a miss.
+/// The wall-clock time that a run gets at least, if the deadline allows. A run that takes too long does not count.
 const RUN_TIMEOUT_MIN: Duration = Duration::from_secs(40);
 
 /// Whether commands measure this plan. The runs of a system without a system file are cheap, and its plans state their
@@ -74,7 +75,8 @@ pub fn measure(
     let run_timeout = pool.deadline.map_or(pool.run_timeout, |end| {
         (end.saturating_duration_since(Instant::now()) / 6).max(RUN_TIMEOUT_MIN).min(pool.run_timeout)
     });
-    let pool = Pool { run_timeout, confirm_failures: false, collect_report: false, spot_check_one_in: 0, ..pool };
+    let pool = Pool { run_timeout, ..pool };
+    let experiment = &mut Experiment::new(&pool);
     let itself = StrongerPlan { plan: plan.clone(), round: None };
     // The time may not suffice for all variants, so each kind gets an early turn.
     let mut stronger = plan.system.backend.stronger_plans(plan, failure).into_iter();
@@ -94,24 +96,29 @@ pub fn measure(
     // The measurement gets two thirds of the time, because an uncertain rate makes every later replay longer.
     let deadline = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) * 2 / 3);
     let mut seeds = candidates[0].regression.other_seeds().skip(MEASURED_SEEDS_MAX);
-    let mut winner = compare(Pool { deadline, ..pool }, &mut candidates, &mut seeds)?;
+    let mut winner = compare(experiment, Pool { deadline, ..pool }, &mut candidates, &mut seeds)?;
     // A test that has never failed is hardly worth measuring, so the comparison may take another third.
     if candidates[winner].test.failed.is_empty() {
         let deadline = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) / 2);
-        winner = compare(Pool { deadline, ..pool }, &mut candidates, &mut seeds)?;
+        winner = compare(experiment, Pool { deadline, ..pool }, &mut candidates, &mut seeds)?;
     }
 
     let mut chosen = Candidate::new(candidates[winner].variant.clone(), plan, failure);
     chosen.test.needs.clone_from(&candidates[winner].test.needs);
     let seeds: Vec<u64> = chosen.regression.other_seeds().take(seeds_max.min(MEASURED_SEEDS_MAX)).collect();
-    chosen.run(pool, &seeds, "measuring the failure rate")?;
+    experiment.set_deadline(pool.deadline);
+    chosen.run(experiment, &seeds, "measuring the failure rate")?;
     if winner > 0 && chosen.is_usable(&candidates[0]) {
         chosen.test.stronger = Some(chosen.variant.plan.knobs_and_steps());
     } else if winner > 0 {
         chosen = Candidate::new(itself, plan, failure);
-        chosen.run(pool, &seeds, "measuring the failure rate")?;
+        chosen.run(experiment, &seeds, "measuring the failure rate")?;
     }
 
+    if experiment.host_failures() > 0 {
+        let runs = counted(experiment.host_failures(), "run");
+        notices::hint(&format!("the failure rate leaves out {runs} that timed out or lost their worker"));
+    }
     if !chosen.other_checks.is_empty() {
         let checks = Vec::from_iter(chosen.other_checks.iter().map(String::as_str)).join("`, `");
         notices::hint(&format!(
@@ -122,7 +129,8 @@ pub fn measure(
         chosen.narrow_needs(plan, failure);
     }
     chosen.test.setup_fails |= candidates.iter().any(|candidate| candidate.test.setup_fails);
-    Ok(Some(chosen.test).filter(|test| test.seeds > 0))
+    let has_runs = chosen.test.seeds > 0 || chosen.unknown_runs > experiment.host_failures();
+    Ok(has_runs.then_some(chosen.test))
 }
 
 /// Returns the line that tells the user how reliable the regression test is.
@@ -141,20 +149,26 @@ pub fn summary_line(test: Option<&MeasuredTest>) -> String {
 }
 
 /// Returns the index of the candidate that fails most often. The first one is the plan itself, and wins a tie.
-fn compare(pool: Pool, candidates: &mut [Candidate<'_>], seeds: &mut impl Iterator<Item = u64>) -> io::Result<usize> {
+fn compare(
+    experiment: &mut Experiment<'_>,
+    pool: Pool,
+    candidates: &mut [Candidate<'_>],
+    seeds: &mut impl Iterator<Item = u64>,
+) -> io::Result<usize> {
     let best = |candidates: &[Candidate<'_>], failures_min: usize| {
         let eligible = candidates.iter().enumerate().filter(|(_, candidate)| {
             candidate.is_usable(&candidates[0]) && candidate.test.failed.len() >= failures_min
         });
         eligible.min_by(|(_, one), (_, other)| other.score().total_cmp(&one.score())).map_or(0, |(index, _)| index)
     };
+    experiment.set_deadline(pool.deadline);
     for _ in 0..TURNS_MAX {
         let index = best(candidates, 0);
         if candidates.len() == 1 || pool.is_over() || candidates[index].is_decisive() {
             break;
         }
         let turn: Vec<u64> = seeds.by_ref().take(SEEDS_PER_TURN).collect();
-        candidates[index].run(pool, &turn, "comparing regression tests")?;
+        candidates[index].run(experiment, &turn, "comparing regression tests")?;
     }
     Ok(best(candidates, 1))
 }
@@ -168,6 +182,8 @@ struct Candidate<'a> {
     test: MeasuredTest,
     /// Whether a run was rejected because it may hide the failure.
     may_hide: bool,
+    /// The number of runs that said nothing. They enter no rate, but make this a poor test.
+    unknown_runs: u64,
     /// The other checkers that reported a violation.
     other_checks: BTreeSet<String>,
 }
@@ -187,13 +203,14 @@ impl<'a> Candidate<'a> {
             variant,
             failure,
             may_hide: false,
+            unknown_runs: 0,
             other_checks: BTreeSet::new(),
         }
     }
 
     /// Estimates the failure rate hopefully, so that an untried variant gets a turn before a mediocre one gets more.
     fn score(&self) -> f64 {
-        (self.test.failed.len() as f64 + 1.0) / (self.test.seeds as f64 + 1.5)
+        (self.test.failed.len() as f64 + 1.0) / ((self.test.seeds + self.unknown_runs) as f64 + 1.5)
     }
 
     /// Whether the comparison can end, given that this candidate leads it.
@@ -209,17 +226,20 @@ impl<'a> Candidate<'a> {
         (original.may_hide || !self.may_hide) && (has_usual_symptoms || original.test.failed.is_empty())
     }
 
-    fn run(&mut self, pool: Pool, seeds: &[u64], label: &str) -> io::Result<()> {
-        // A failure that finished ahead of its turn would bias the rate, so it is dropped.
-        run_in_order(&self.regression.clone(), pool, seeds, label, &mut |done| {
-            self.add(done);
+    fn run(&mut self, experiment: &mut Experiment<'_>, seeds: &[u64], label: &str) -> io::Result<()> {
+        run_seeds(experiment, &self.regression.clone(), seeds, label, &mut |rerun| {
+            match rerun.answer {
+                Answer::Unknown(_) => self.unknown_runs += 1,
+                _ => self.test.seeds += 1,
+            }
+            if rerun.answer != Answer::Unknown(Why::Host) {
+                self.add(rerun.done);
+            }
             stop_if(self.test.failed.len() >= FAILURES_WANTED)
         })
-        .map(drop)
     }
 
     fn add(&mut self, FinishedJob { number: seed, mut result, .. }: FinishedJob) {
-        self.test.seeds += 1;
         self.test.setup_fails |= fails_in_setup(&result);
         if self.regression.is_reproduced_by(&result.verdict) && result.confirmed_parts == self.failure.confirmed_parts {
             self.test.failed.insert(seed);
