@@ -18,6 +18,7 @@ pub struct Salvaged {
 }
 
 impl Salvaged {
+    /// Returns the inodes of the files that were taken out.
     pub fn inodes(&self) -> impl Iterator<Item = Inode> {
         self.inodes.iter().copied()
     }

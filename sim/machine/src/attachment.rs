@@ -42,10 +42,12 @@ impl Attachment {
         Ok(Self { start: Arc::new(start), rest })
     }
 
+    /// Returns the number of bytes.
     pub fn length(&self) -> u64 {
         self.start.len() as u64 + self.rest.as_ref().map_or(0, |(_, length)| *length)
     }
 
+    /// Copies all bytes to `out`.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&self.start)?;
         let Some((file, length)) = &self.rest else { return Ok(()) };
@@ -58,12 +60,14 @@ impl Attachment {
         Ok(())
     }
 
+    /// Loads all bytes into memory.
     pub fn to_vec(&self) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(self.length() as usize);
         self.write_to(&mut bytes)?;
         Ok(bytes)
     }
 
+    /// Returns a hash of all bytes.
     pub fn hash(&self) -> io::Result<u128> {
         let mut hasher = Hasher(Xxh3::new());
         self.write_to(&mut hasher)?;

@@ -62,11 +62,9 @@ fn a_campaign_keeps_a_rare_cause_that_shares_a_fingerprint() {
     let folder = Folder::new("").explaining();
     let loss = "{ at = '500ms', do = 'power-loss', node = 'db', down = '10ms' }";
     folder.write_plan(&system(server, "alarms = ['CORRUPT']"), loss);
-    expect(
-        folder.run(&["fuzz", "--plan", "plan.toml", "--seeds", "1..60", "--no-shrink", "--corpus", "target/c"]),
-        1,
-        &[],
-    );
+    // With these seeds, `spill` comes after the four plans that one cause may have.
+    let fuzz = "fuzz --plan plan.toml --seeds 11..50 --no-shrink --corpus target/c --jobs 1";
+    expect(folder.run(&Vec::from_iter(fuzz.split(' '))), 1, &[]);
 
     let mut files = Vec::new();
     for entry in fs::read_dir(folder.path("target/c/failures")).expect("a corpus") {
