@@ -31,7 +31,7 @@ def measure(programs: Path, out: Path, mib: int) -> None:
         saved = "target/reenact/faults-1.toml" if status else "plan.toml"
         lines = {
             "run system.toml faults --seed 1": status,
-            f"report {saved} -o target/page.html": 0,
+            f"report {saved} -o ../page.html": 0,
             f"replay {saved}": 0,
         }
         for line, expected in lines.items():

@@ -20,9 +20,23 @@ const KEYS_MAX: usize = 4;
 /// The things that an event concerns, with the fields that it changes.
 pub fn of(event: &Event, cluster: &ClusterState) -> Vec<Subject> {
     match &event.body {
-        Body::Node(fact) => replica(fact, cluster).into_iter().collect(),
+        Body::Node(fact) => replica(fact, cluster).into_iter().chain(relative(fact)).collect(),
         Body::Client(event) => operation(event),
         Body::Simulator(_) => Vec::new(),
+    }
+}
+
+/// The other region of a split or a merge.
+fn relative(fact: &Fact) -> Option<Subject> {
+    match fact {
+        Fact::Region(
+            region::Fact::SplitChild { source: other, .. }
+            | region::Fact::MergeCommitted { source: other, .. }
+            | region::Fact::MergePrepared { target: other, .. }
+            | region::Fact::MergeRolledBack { target: other, .. }
+            | region::Fact::SourceDestroyed { target: other, .. },
+        ) => Some(Subject::new(format!("region {other}"))),
+        _ => None,
     }
 }
 

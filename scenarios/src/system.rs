@@ -47,6 +47,7 @@ const TIMELINE: &[&str] = &[
     "peer-created",
     "peer-destroyed",
     "split-applied",
+    "split-child",
     "conf-changed",
     "merge-prepared",
     "merge-committed",

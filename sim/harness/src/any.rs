@@ -22,7 +22,7 @@ use std::{marker::PhantomData, time::Duration};
 
 #[doc(hidden)]
 pub use self::{
-    backend::{AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan},
+    backend::{Aim, AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan, Suspect},
     plan::{AnyPlan, AnyUnplanned, PlanningResult},
 };
 use self::{released::ReleasedBackend, typed::TypedOperations};

@@ -10,6 +10,7 @@ mod executor;
 mod schedule;
 #[cfg(test)]
 mod tests;
+pub mod work;
 
 use std::{
     cell::{Cell, RefCell},
@@ -38,6 +39,8 @@ pub struct Variant {
     pub plan: AnyPlan,
     /// The data that the run records, and its overrides of chance.
     pub options: RunOptions,
+    /// See [`Job::tried_entry`].
+    pub tried_entry: Option<String>,
 }
 
 /// A variant that has run.
@@ -87,17 +90,21 @@ pub struct Experiment<'a> {
 
 impl Variant {
     pub fn with_options(plan: &AnyPlan, options: RunOptions) -> Self {
-        Self { plan: plan.clone(), options }
+        Self { options, ..plan.clone().into() }
     }
 
     fn job(&self) -> Job {
-        Job { options: self.options.clone(), ..Job::new(self.plan.seed, &self.plan) }
+        Job {
+            options: self.options.clone(),
+            tried_entry: self.tried_entry.clone(),
+            ..Job::new(self.plan.seed, &self.plan)
+        }
     }
 }
 
 impl From<AnyPlan> for Variant {
     fn from(plan: AnyPlan) -> Self {
-        Self { plan, options: RunOptions::default() }
+        Self { plan, options: RunOptions::default(), tried_entry: None }
     }
 }
 
@@ -148,6 +155,11 @@ impl<'a> Experiment<'a> {
     /// Moves the safety net: the real time at which runs are abandoned.
     pub fn set_deadline(&mut self, deadline: Option<Instant>) {
         self.deadline = deadline;
+    }
+
+    /// Whether the deadline has passed, or the user has interrupted the command.
+    pub fn is_out_of_time(&self) -> bool {
+        interrupt::happened() || self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 
     /// Returns the number of runs that were delivered.

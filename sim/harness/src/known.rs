@@ -168,7 +168,12 @@ pub fn summary_lines(entries: &[KnownEntry], hits: &BTreeMap<String, u64>, passe
     // Entries with notes form a catalog of bugs, and a short campaign misses most of them.
     let without_notes: Vec<KnownEntry> = entries.iter().filter(|entry| entry.note().is_none()).cloned().collect();
     for entry in unused_entries(&without_notes, hits) {
-        text.push_str(&format!("no run hit the known failure {}; if it is fixed, remove the entry\n", quoted(entry)));
+        let advice = if failed > 0 {
+            "a new failure may be the same under another name"
+        } else {
+            "if it is fixed, remove the entry"
+        };
+        text.push_str(&format!("no run hit the known failure {}; {advice}\n", quoted(entry)));
     }
     if only_known_failures(hits, passed, failed) {
         text.push_str(
@@ -201,16 +206,33 @@ pub fn format_entry(fingerprint: &str, cause: &[String]) -> String {
     }
 }
 
-/// Returns the `Accept:` line of a report, which tells the user what to add to `known` to tolerate a failure.
-///
-/// It suggests no entry that names only a checker's rule and kinds of steps, because that would accept other bugs.
-pub fn accept_advice(fingerprint: &str, cause: &[String]) -> String {
+/// Returns the entry that accepts exactly this fingerprint with this cause. A `*` in it is no wildcard.
+pub fn suggested_entry(fingerprint: &str, cause: &[String]) -> String {
+    let prefix = if fingerprint.contains('*') { entry::EXACT_PREFIX } else { "" };
+    format!("{prefix}{}", format_entry(fingerprint, cause))
+}
+
+/// Returns a fingerprint as reports show it. Users copy that of a test case into `known`, where it must match no other.
+pub fn literal_case(fingerprint: &str) -> String {
+    if pattern::names_test_case(fingerprint) { suggested_entry(fingerprint, &[]) } else { fingerprint.to_owned() }
+}
+
+/// Whether an entry would name only a checker's rule and kinds of steps, and so accept other bugs.
+pub fn is_too_broad(fingerprint: &str, cause: &[String]) -> bool {
     let names_only_rule = fingerprint.split('/').count() == 2 && !fingerprint.contains(' ');
-    if names_only_rule && cause.iter().all(|part| fault::is_only_step_kind(part)) {
+    names_only_rule && cause.iter().all(|part| fault::is_only_step_kind(part))
+}
+
+/// Returns the `Accept:` line of a report, which tells the user what to add to `known` to tolerate a failure.
+pub fn accept_advice(fingerprint: &str, cause: &[String]) -> String {
+    if is_too_broad(fingerprint, cause) {
         return TOO_BROAD_ADVICE.to_owned();
     }
-    let entry = quoted(&format_entry(fingerprint, cause));
-    if fingerprint.len() <= ONE_LINE_FINGERPRINT_MAX || pattern::names_test_case(fingerprint) {
+    let entry = quoted(&suggested_entry(fingerprint, cause));
+    if fingerprint.len() <= ONE_LINE_FINGERPRINT_MAX
+        || pattern::names_test_case(fingerprint)
+        || fingerprint.contains('*')
+    {
         return format!("Accept:    add {entry} to `known` in `[run]` of the system file\n");
     }
     let part = if cause.is_empty() { "a few of its words are" } else { "before `when`, a few of its words are" };

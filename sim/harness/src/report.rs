@@ -21,7 +21,7 @@ mod operations;
 pub mod page;
 pub mod recording;
 pub(crate) mod related_operations;
-mod scope;
+pub(crate) mod scope;
 mod select;
 pub mod sentence;
 

@@ -9,7 +9,7 @@ mod released;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use self::cause::{Cause, FileDamage, GuiltyStep};
+use self::cause::{Cause, FileDamage, GuiltyStep, Proof};
 use crate::{
     cases::TestCase,
     evidence::{Evidence, Term},
@@ -94,6 +94,10 @@ pub struct RunResult {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
+    /// The steps that fresh seeds have confirmed as the cause. Commands fill this in.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Box<Proof>>,
 }
 
 /// The detailed account of a failing run for its report: the full timeline, and what happened to the failure's subject
@@ -132,7 +136,7 @@ pub struct Story {
     #[doc(hidden)]
     #[serde(default)]
     pub file_damages: Vec<FileDamage>,
-    /// The step that experiments confirmed as the cause. Commands fill this in.
+    /// The step without which a rerun passes. Commands fill this in.
     #[doc(hidden)]
     #[serde(default)]
     pub guilty: Option<GuiltyStep>,
@@ -243,16 +247,21 @@ impl RunResult {
         self.likeliest_damage()?.cause.as_ref()
     }
 
-    /// Returns the step that experiments confirmed as the failure's cause.
+    /// Returns the step without which a rerun passes.
     #[doc(hidden)]
     pub fn guilty_step(&self) -> Option<&GuiltyStep> {
         self.story.as_ref()?.guilty.as_ref()
     }
 
-    /// Returns the fault and the file or function that experiments confirmed as the failure's cause.
+    /// Returns the fault of the [guilty step](Self::guilty_step), and its file or function.
     #[doc(hidden)]
     pub fn confirmed_cause(&self) -> Option<&Cause> {
         self.guilty_step()?.cause.as_ref()
+    }
+
+    /// Whether experiments have named any step as a cause, if only as a likely one.
+    pub(crate) fn has_tested_cause(&self) -> bool {
+        self.guilty_step().is_some() || self.proof.is_some()
     }
 
     /// Returns the program output that the first failure quotes, such as the last error in a log. It may be empty.

@@ -50,6 +50,12 @@ impl Cluster {
         self.clock(host).slow_down(factor, now_ns);
     }
 
+    /// Whether the main thread of any process has read a clock, slept or set a timeout.
+    #[doc(hidden)]
+    pub fn has_timed_main_thread(&mut self) -> bool {
+        self.memory.kernel().schedule.has_timed_main_thread
+    }
+
     /// Returns the simulated time for which all threads will sleep, unless the network or the caller wakes one.
     #[doc(hidden)]
     pub fn idle_time_ns(&mut self) -> u64 {

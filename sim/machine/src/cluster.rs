@@ -151,6 +151,8 @@ pub struct Cluster {
     /// Whether the disks report syncs as successful without making anything durable. This shows whether a test is able
     /// to detect data loss.
     pub syncs_do_nothing: bool,
+    /// Whether a power loss drops all unsynced changes, instead of a random set.
+    loses_all: bool,
     /// The disk space and the real time that the run may use.
     pub limits: Limits,
     /// Describes the run's power losses, and overrides what they lose, when a failure is being explained.
@@ -226,6 +228,7 @@ impl Cluster {
             memory,
             wire,
             syncs_do_nothing: false,
+            loses_all: false,
             limits: Limits::default(),
             losses: disks::Losses::default(),
             last_space_check_ns: 0,

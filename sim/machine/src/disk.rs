@@ -27,6 +27,8 @@ pub(crate) enum Draw {
     Shared(Seed),
     /// Each file has its own random stream.
     PerFile(Seed),
+    /// Everything is lost that may be.
+    All,
 }
 
 /// The result of a power loss.
@@ -90,6 +92,11 @@ pub(crate) fn lose_power_with_override(
         (Some(forced), _) => forced.kept(&disk, &pending),
         (None, Draw::Shared(seed)) => disk.draw(&pending, model, &mut seed.stream()),
         (None, Draw::PerFile(seed)) => disk.draw_per_file(&pending, model, seed),
+        (None, Draw::All) => {
+            let mut kept = vec![false; pending.len()];
+            disk.make_possible(&pending, model, &mut kept);
+            kept
+        }
     };
     if let Some(description) = description {
         description.describe(&disk, &pending, &kept);

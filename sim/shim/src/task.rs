@@ -314,6 +314,13 @@ impl<'a> Task<'a> {
         &self.net.clocks[self.kernel.schedule.host() as usize]
     }
 
+    /// Notes that the running thread reads a clock, sleeps or sets a timeout.
+    pub fn note_use_of_time(&mut self) {
+        if !self.schedule().has_timed_main_thread && self.thread().tid == self.process().pid {
+            self.schedule().has_timed_main_thread = true;
+        }
+    }
+
     /// Whether `self.local` describes the running process. It does not in a `vfork` child, which runs in its parent's
     /// memory.
     pub fn owns_memory(&self) -> bool {

@@ -176,22 +176,24 @@ pub const NO_TIMEOUT: (u64, OnSignal) = (NEVER, OnSignal::Restart);
 
 /// Returns the global simulated time at which `ns` nanoseconds will have passed on this machine's clock, which may run
 /// fast or slow. [`NEVER`] stays `NEVER`.
-pub fn deadline_after(task: &Task, ns: u64) -> u64 {
-    let clock = task.clock();
+pub fn deadline_after(task: &mut Task, ns: u64) -> u64 {
     if ns == NEVER {
         return NEVER;
     }
+    task.note_use_of_time();
+    let clock = task.clock();
     let monotonic_ns = clock.monotonic_ns(task.now_ns()).saturating_add(ns);
     clock.at_monotonic_ns(monotonic_ns)
 }
 
 /// Reads a relative timeout from the program, and returns the global simulated time at which it expires. A null pointer
 /// means [`NEVER`].
-pub fn deadline_from_timeout(task: &Task, timeout: Ptr<Timespec>) -> Result<u64> {
+pub fn deadline_from_timeout(task: &mut Task, timeout: Ptr<Timespec>) -> Result<u64> {
     Ok(deadline_after(task, timeout.load_optional()?.map_or(NEVER, Timespec::ns)))
 }
 
 /// Returns the global simulated time at which this machine's wall clock (if `is_wall`) or monotonic clock reads `ns`.
-pub fn deadline_at(task: &Task, ns: u64, is_wall: bool) -> u64 {
+pub fn deadline_at(task: &mut Task, ns: u64, is_wall: bool) -> u64 {
+    task.note_use_of_time();
     if is_wall { task.clock().at_wall_ns(ns) } else { task.clock().at_monotonic_ns(ns) }
 }

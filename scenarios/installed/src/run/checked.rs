@@ -312,6 +312,7 @@ fn failure_notes(world: &mut World<'_>) -> RunNotes {
         function: world.servers().crashed_in().map(str::to_owned),
         delays: world.delays().count() + stall_totals.count,
         longest_delay_ns: world.delays().longest_ns().max(stall_totals.longest_ns),
+        ignores_time: world.system().standalone_test().is_some() && !world.cluster().has_timed_main_thread(),
         groups_of_delays: stall_totals.groups,
         stalls,
         case_starts_ns: world.cluster().case_starts_ns(),

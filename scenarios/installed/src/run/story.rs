@@ -9,11 +9,13 @@
 //! | `damage` | guesses which fault did the damage, for the first section of any failure's report |
 //! | `files`, `warnings` | find the files that a fault affected, and the new warnings in the logs |
 //! | `item` | finds the client operation that wrote the item, and the later reads |
+//! | `stale_read` | tells the story of a read that missed a write instead |
 //! | `trail` | follows the item's bytes through messages, files and logs |
 
 mod damage;
 mod files;
 mod item;
+mod stale_read;
 mod trail;
 mod warnings;
 
@@ -24,6 +26,7 @@ use harness::{Body, plan::Nanos, recorder::Record, text::counted};
 use self::item::Item;
 use super::core::Core;
 use crate::{
+    check::LINEARIZABLE,
     facts::Fact,
     spec::{
         secrets::Mask,
@@ -95,6 +98,10 @@ fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut Record) {
     let Some(story) = &mut record.story else { return };
     let Some(violation) = &record.run.violation else { return };
     let Some(failure) = record.failures.first() else { return };
+    if failure.check == LINEARIZABLE {
+        stale_read::add(core, mask, &violation.violation, story);
+        return;
+    }
     let Some(item) = Item::from_failure(core, failure, &violation.violation) else { return };
     let failed_ns = violation.time_ns;
 

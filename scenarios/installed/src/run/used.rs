@@ -69,6 +69,9 @@ pub struct RunNotes {
     pub delays: u64,
     /// The length of the longest thread delay or stall.
     pub longest_delay_ns: u64,
+    /// Whether no main thread read a clock, slept or set a timeout.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_time: bool,
     /// For each way of grouping thread delays and stalls, a bit mask of the groups in which at least one occurred.
     /// `shrink` disables these groups to find the delays that matter.
     pub groups_of_delays: [u64; GROUPINGS],

@@ -443,6 +443,9 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     for name in machines.names() {
         cluster.host(name)?;
     }
+    if plan.knobs.get(knobs::LOSE_ALL) {
+        cluster.lose_all_unsynced_writes();
+    }
     cluster.syncs_do_nothing = plan.defects.iter().any(|defect| defect == SYNCS_DO_NOTHING.id());
     Ok(cluster)
 }

@@ -145,6 +145,9 @@ knobs_with_usage! {
     /// If not 0, the simulated time at which the delays, stalls and slow syncs of such a test stop.
     DELAYS_END "delays-end": Nanos = Nanos::ZERO, Nanos::ZERO => DAY,
         is_fault: false, expected_for: [];
+    /// Whether each power loss drops all unsynced writes that the disk model allows. `shrink` sets it for a test.
+    LOSE_ALL "lose-all": bool = false, false => true,
+        is_fault: false, expected_for: [];
     /// How many times longer the sleeps and timeouts of such a test last. Reenact sets it.
     SLOW_CLOCK "slow-clock": u64 = 1, 1 => SLOWDOWN_MAX,
         is_fault: false, expected_for: [];

@@ -11,7 +11,7 @@ use std::{
 
 use harness::{
     GenerateOptions, Plan, RunOptions,
-    any::{AnyPlan, AnyPlanner, AnySystem, Backend, Depth, Diagnosis, RunVariant, Search, StrongerPlan},
+    any::{Aim, AnyPlan, AnyPlanner, AnySystem, Backend, Depth, Diagnosis, RunVariant, Search, StrongerPlan, Suspect},
     error::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, RecordedFailure},
@@ -25,7 +25,7 @@ use harness::{
 use super::{
     explain::{self, cause, script},
     known,
-    regression::{needs, rebase, settings, stronger, variables},
+    regression::{aims, needs, rebase, settings, stronger, variables},
     shrink::{self, anchors, delays, rounds},
 };
 use crate::{
@@ -41,11 +41,13 @@ fn system_file(setup: &AnyPlan) -> &SystemFile {
 
 impl Backend for Installed {
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
-        let plan = plan.typed();
+        let known_entries = plan.known_entries().to_vec();
+        let mut plan: Plan<Self> = plan.typed();
         let disks = harness::pool::disks::directory().map_or(FinalDisks::Dropped, FinalDisks::InDirectory);
         let mut result = run::run_leaving_disks(&plan, options, limit, &disks);
         let mut control_options = RunOptions::default();
         control_options.without_checks.clone_from(&options.without_checks);
+        plan.setup.known = known_entries;
         known::identify(&plan, &mut result, &|control| {
             run::run_leaving_disks(control, &control_options, limit, &FinalDisks::Dropped)
         });
@@ -166,12 +168,17 @@ impl Backend for Installed {
 
     fn stronger_plans(&self, plan: &AnyPlan, result: &RunResult) -> Vec<StrongerPlan> {
         let variants = stronger::variants(&plan.typed(), result).into_iter();
-        variants.map(|(variant, round)| StrongerPlan { plan: plan.erase_plan(variant), round: Some(round) }).collect()
+        variants.map(|(variant, round)| StrongerPlan { plan: plan.erase_plan(variant), round }).collect()
     }
 
     fn with_replaced_event(&self, plan: &AnyPlan, missed: &BTreeSet<usize>) -> Option<(String, AnyPlan)> {
-        let (description, variant) = stronger::with_replaced_event(&plan.typed(), missed)?;
+        let (description, variant) = aims::with_replaced_event(&plan.typed(), missed)?;
         Some((description, plan.erase_plan(variant)))
+    }
+
+    fn other_aims(&self, plan: &AnyPlan, replaced: &BTreeSet<usize>) -> Vec<Aim> {
+        let variants = aims::variants(&plan.typed(), replaced).into_iter();
+        variants.map(|(variant, position)| Aim { plan: plan.erase_plan(variant), position }).collect()
     }
 
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term> {
@@ -246,6 +253,14 @@ impl Backend for Installed {
 
     fn find_cause(&self, plan: &AnyPlan, result: &RunResult, search: Search, run: RunVariant<'_>) -> Diagnosis {
         explain::culprit::find(plan, result, search, run)
+    }
+
+    fn suspects(&self, plan: &AnyPlan, result: &RunResult) -> Vec<Suspect> {
+        explain::suspects::list(&plan.typed(), result)
+    }
+
+    fn without_steps(&self, plan: &AnyPlan, positions: &[usize]) -> AnyPlan {
+        plan.erase_plan(known::without_steps(&plan.typed(), positions))
     }
 
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {

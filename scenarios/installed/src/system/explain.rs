@@ -8,6 +8,7 @@ pub mod cause;
 pub(super) mod culprit;
 mod late;
 pub mod script;
+pub mod suspects;
 
 use std::time::Instant;
 

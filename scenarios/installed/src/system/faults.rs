@@ -96,6 +96,13 @@ impl<'p> InjectedFaults<'p> {
         }
     }
 
+    /// Returns the report line with the time, the number and the resolved action of a step.
+    pub fn describe(&self, timing: &StepTiming) -> String {
+        let millis = timing.at_ns / 1_000_000;
+        let action = self.resolved_action(timing.position).in_words();
+        format!("{:>4}.{:03}s  step {}: {action}", millis / 1000, millis % 1000, timing.position + 1)
+    }
+
     /// Returns the name of the machine that the step at `position` hit.
     pub fn machine(&self, position: usize) -> Option<&str> {
         let node = self.plan.setup.nodes.get(*self.notes.targets.get(&position)?)?;

@@ -10,7 +10,11 @@ use harness::{Plan, evidence::Row, result::RunResult, run::FAULTS_TOOK_EFFECT, s
 use super::{explain::cause, shrink::sweeps};
 use crate::{
     run::{jump_counter, used::RunNotes},
-    spec::{Installed, steps::Action},
+    spec::{
+        Installed,
+        steps::{Action, StepKind},
+        test::EnvironmentMode,
+    },
 };
 
 /// Runs a changed plan.
@@ -57,6 +61,13 @@ pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: Run
         }
         Some(0) => {}
         Some(index) => result.lead_with(index),
+    }
+
+    let subtests = format!("{}/", result.verdict.fingerprint);
+    let has_old_names = plan.setup.test.as_ref().is_some_and(|test| test.environment_mode == EnvironmentMode::Released);
+    if has_old_names && plan.setup.known.iter().any(|entry| entry.text().starts_with(&subtests)) {
+        let remedy = "add `surroundings = \"shell\"` to `[test]`, and use the name that is then reported";
+        result.hints.push(format!("An entry of `known` names a subtest, but this test reports none; {remedy}."));
     }
 
     let ingredients = cause::possible_causes(plan, result);
@@ -129,6 +140,14 @@ fn remove_part(
     }
 
     let fails_alike = |other: &RunResult| other.failures.iter().any(|failure| failure.fingerprint == fingerprint);
+    // A fault that did nothing in the real run could take the place of the removed ones, and hit the same bug.
+    let is_unused_fault = |position: &usize| {
+        let kind = plan.steps[*position].action.step_kind();
+        !kind.is_passive()
+            && !matches!(kind, StepKind::Admin | StepKind::Upgrade)
+            && !notes.effective.contains(position)
+    };
+    let plan = without_steps(&plan, &Vec::from_iter((0..plan.steps.len()).filter(is_unused_fault)));
     let control_plan = without_steps(&plan, &matching);
     let control = run_control(&control_plan);
     if fails_alike(&control) {
@@ -150,7 +169,7 @@ fn is_idle(result: &RunResult, number: usize) -> bool {
 }
 
 /// Returns a copy of the plan in which the steps at `positions` do nothing. Later steps can still refer to them.
-fn without_steps(plan: &Plan<Installed>, positions: &[usize]) -> Plan<Installed> {
+pub(super) fn without_steps(plan: &Plan<Installed>, positions: &[usize]) -> Plan<Installed> {
     let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
     for position in positions {
         plan.steps[*position].action = Action::Mark {};

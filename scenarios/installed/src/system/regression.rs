@@ -10,7 +10,9 @@
 //! | `settings` | decides which changes to the system file may hide the failure |
 //! | `variables` | finds the inherited variables that a failing test reads |
 //! | `stronger` | proposes variants of a plan that fail with more seeds |
+//! | `aims` | proposes variants for a bug that an edit has moved |
 
+pub mod aims;
 pub mod needs;
 pub mod rebase;
 pub mod settings;

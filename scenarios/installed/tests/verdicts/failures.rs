@@ -64,6 +64,16 @@ fn a_failure_of_data_names_its_key_or_its_element() {
 }
 
 #[test]
+fn the_report_of_a_stale_read_has_both_writes_and_the_machine_that_answered() {
+    let folder = Folder::new("");
+    folder.write_plan(&keys("stale").replace("keys = 4", "keys = 4\nlinearizable = true"), CLOCK);
+    let (_, report) = folder.run(&["replay", "plan.toml"]);
+    for phrase in crate::wording::STALE_READ_STORY {
+        assert!(report.contains(phrase), "{report}");
+    }
+}
+
+#[test]
 fn a_pass_has_evidence_and_no_failure() {
     let run = replay(&Folder::new(""), &keys(""), KILL);
     assert_has(&run, &json!({ "class": "pass", "failures": [] }));

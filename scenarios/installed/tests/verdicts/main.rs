@@ -15,6 +15,7 @@ mod comebacks;
 mod command_line;
 mod commands;
 mod compilers;
+mod conclusions;
 mod containers;
 mod copies;
 mod counter;

@@ -32,3 +32,17 @@ fn a_plan_gets_ten_seeds_to_reach_its_trigger() {
     let forbidden = "steps = [{ on = { fact = 'entry-applied' }, within = '2s', do = 'forbid' }]";
     replay(format!("trigger = ['merge-prepared']\n{forbidden}"), 1);
 }
+
+#[test]
+fn a_shrunk_failure_has_a_confirmed_cause_and_a_test_for_other_timings() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let run = |line: &str, status| stdout(&reenact(folder.path(), &Vec::from_iter(line.split(' '))), status);
+    run("run --defect tikv-11746 --seed 1 --out out", 1);
+    let text = run("shrink out/snapshot-gc-1-tikv-11746.toml -o kept.toml", 0);
+    assert!(text.contains("cause (confirmed by experiment)"), "{text}");
+
+    let kept = crate::read(folder.path(), "kept.toml");
+    write(folder.path(), "fixed.toml", &kept.replace("defects = [\"tikv-11746\"]\n", ""));
+    let fixed = run("replay fixed.toml --present --json", 0);
+    assert!(fixed.contains(r#""outcome":"ruled-out""#), "{fixed}");
+}

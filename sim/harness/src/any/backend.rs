@@ -161,6 +161,12 @@ pub trait Backend: Sync {
         None
     }
 
+    /// Returns variants of a regression test that look for its bug where an edit may have moved it. The `replaced`
+    /// steps, numbered from 1, come from [`Backend::with_replaced_event`].
+    fn other_aims(&self, _plan: &AnyPlan, _replaced: &BTreeSet<usize>) -> Vec<Aim> {
+        Vec::new()
+    }
+
     /// Returns the plan that a regression test runs for another seed. A system may vary more, such as delays.
     fn with_other_seed(&self, plan: &AnyPlan, seed: u64) -> AnyPlan {
         AnyPlan { seed, ..plan.clone() }
@@ -244,6 +250,19 @@ pub trait Backend: Sync {
         Diagnosis::default()
     }
 
+    /// Returns the steps of a failing run that may be its cause.
+    fn suspects(&self, plan: &AnyPlan, result: &RunResult) -> Vec<Suspect> {
+        let has_effect = |position: usize| !result.stats.idle_steps.iter().any(|idle| idle.step == position + 1);
+        let descriptions = plan.system.typed.step_descriptions(plan).into_iter().enumerate();
+        let effective = descriptions.filter(|(position, _)| has_effect(*position));
+        effective.map(|(position, line)| Suspect { positions: vec![position], lines: vec![line] }).collect()
+    }
+
+    /// Returns the plan without the effect of the steps at these ascending `positions`.
+    fn without_steps(&self, plan: &AnyPlan, positions: &[usize]) -> AnyPlan {
+        positions.iter().rev().fold(plan.clone(), |plan, position| plan.system.typed.without_step(&plan, *position))
+    }
+
     /// Returns report lines that explain why a run failed. This may perform more runs, as far as `depth` allows.
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String>;
 
@@ -284,6 +303,22 @@ pub struct StrongerPlan {
     pub round: Option<usize>,
 }
 
+/// A variant of a regression test that looks for its bug in another place.
+pub struct Aim {
+    /// The variant.
+    pub plan: AnyPlan,
+    /// The position of a step that should wait for each of its matching events in turn.
+    pub position: Option<usize>,
+}
+
+/// A step that a failure may need, or several that take effect at once.
+pub struct Suspect {
+    /// The positions of the steps in their plan.
+    pub positions: Vec<usize>,
+    /// The report lines that describe them.
+    pub lines: Vec<String>,
+}
+
 /// How far [`Backend::find_cause`] goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Search {
@@ -296,7 +331,7 @@ pub enum Search {
 /// The results of [`Backend::find_cause`].
 #[derive(Default)]
 pub struct Diagnosis {
-    /// The step that causes the failure.
+    /// The step without which one run passes.
     pub guilty: Option<GuiltyStep>,
     /// A shorter plan that fails too. Without a guilty step, it may show another bug.
     pub cut: Option<CutPlan>,
@@ -314,6 +349,8 @@ pub struct CutPlan {
     pub plan: AnyPlan,
     /// The result of its run, whose fingerprint may differ from the original one.
     pub result: RunResult,
+    /// The position of the suspected step in the shorter plan.
+    pub suspect: usize,
 }
 
 impl std::fmt::Debug for CutPlan {

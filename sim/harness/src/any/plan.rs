@@ -50,6 +50,8 @@ pub struct AnyPlan {
     pub(crate) needs: Option<Arc<Needs>>,
     /// The `[recorded.test]` table: the regression test and its failure rate. `None` if the plan was edited since.
     pub(crate) measured: Option<Arc<MeasuredTest>>,
+    /// The knobs and steps of that test if the plan was edited since. They may still find the bug.
+    pub(crate) outdated_test: Option<Arc<str>>,
     /// The typed plan, with its setup, settings and steps.
     pub(crate) body: Arc<PlanBody>,
     /// Whether this is the plan of a failed recording run (a run that finds places to inject faults). Such a plan is
@@ -111,6 +113,7 @@ impl AnyPlan {
             failure_details: None,
             needs: None,
             measured: None,
+            outdated_test: None,
             body: Arc::new(PlanBody {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
@@ -174,7 +177,10 @@ impl AnyPlan {
             self.written = WrittenBytes::from_plan_text(text)?.map(Arc::new);
             needs = Needs::from_plan_text(text)?;
             let is_current = |test: &MeasuredTest| test.hash == self.hash_of(test) && self.plan_of(test).is_some();
-            self.measured = MeasuredTest::from_plan_text(text)?.filter(is_current).map(Arc::new);
+            match MeasuredTest::from_plan_text(text)? {
+                Some(test) if is_current(&test) => self.measured = Some(Arc::new(test)),
+                test => self.outdated_test = test.and_then(|test| test.stronger).map(Into::into),
+            }
         }
 
         // Without a `[recorded.needs]` table, assume that a shrunk or hand-written plan needs all of its steps.
@@ -190,7 +196,7 @@ impl AnyPlan {
         let Some(test) = &self.measured else { return self.clone() };
         let plan = self.plan_of(test).expect("the test has run, or was parsed with the plan");
         let needs = Needs { steps: test.needs.clone(), round: test.round, ..self.recorded_needs() };
-        Self { body: plan.body, needs: Some(Arc::new(needs)), ..self.clone() }
+        Self { needs: Some(Arc::new(needs)), ..self.with_body_of(plan) }
     }
 
     /// Returns the plan that `test` runs, or `None` if its steps do not suit this plan.
@@ -204,7 +210,7 @@ impl AnyPlan {
         self.system.typed.parse(self.system, &(self.system.typed.head_text(self) + text)).ok()
     }
 
-    /// Prints only the plan's knobs, triggers and steps.
+    /// Prints only the plan's knobs, triggers and steps, and its setup unless that is a system file.
     pub(crate) fn knobs_and_steps(&self) -> String {
         Self { recorded: None, ..self.clone() }.to_string().split_off(self.system.typed.head_text(self).len())
     }
@@ -215,7 +221,9 @@ impl AnyPlan {
     }
 
     fn hash_of(&self, test: &MeasuredTest) -> String {
-        test.hash_with(&Self { recorded: None, ..self.clone() }.to_string())
+        // To remove a defect from a plan is to fix its bug, which is what the test is for.
+        let plan = Self { recorded: None, defects: Vec::new(), test_defects: Vec::new(), ..self.clone() };
+        test.hash_with(&plan.to_string())
     }
 
     /// Guesses from the plan's source text whether `shrink` or a person produced it, in which case every step is there
@@ -359,6 +367,19 @@ impl AnyPlan {
             Arc::make_mut(&mut self.body).known_failures.extend_from_slice(entries);
         }
         self
+    }
+
+    /// Returns the plan's `known` entries, including those that a command has added.
+    #[doc(hidden)]
+    pub fn known_entries(&self) -> &[KnownEntry] {
+        &self.body.known_failures
+    }
+
+    /// Returns this plan with the setup, knobs and steps of `other`. It keeps its own `known` entries.
+    pub(crate) fn with_body_of(&self, other: Self) -> Self {
+        let mut body = other.body;
+        Arc::make_mut(&mut body).known_failures.clone_from(&self.body.known_failures);
+        Self { body, ..self.clone() }
     }
 
     /// Returns a copy of the plan with another setup, such as another system file. The copy loses the fields that a

@@ -15,7 +15,7 @@ use crate::{
         readable,
     },
     mutations::{Ended, Mutations, Tried},
-    plan::{Knobs, Place, Plan, PlanError, Remark},
+    plan::{Knobs, Place, Plan, PlanError, Remark, When, step::describe_step},
     registry::{self, List},
     renamed::Renamed,
     run::LeftOut,
@@ -39,7 +39,8 @@ pub(crate) trait TypedOperations: Sync {
     fn review(&self, plan: &AnyPlan, text: &str) -> Result<Vec<Remark>, PlanError>;
     /// Maps an old name or an alias of a kind of step to its current name. Returns any other name unchanged.
     fn current_step_name<'a>(&self, name: &'a str) -> &'a str;
-    /// Prints the part of a plan that comes before its knobs and steps.
+    /// Prints the part of a plan that comes before its knobs and steps. Unless the setup is a system file, that part
+    /// ends before the setup, because shrinking changes it.
     fn head_text(&self, plan: &AnyPlan) -> String;
     /// Prints a plan as TOML.
     fn plan_text(&self, plan: &AnyPlan) -> String;
@@ -50,6 +51,12 @@ pub(crate) trait TypedOperations: Sync {
     fn identity(&self, setup: &AnyPlan) -> String;
     /// Returns a copy of the plan without the step at the zero-based `position`.
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
+    /// Describes each step of a plan as timelines do.
+    fn step_descriptions(&self, plan: &AnyPlan) -> Vec<String>;
+    /// Returns the `nth` of the step at `position`, if it waits for an event.
+    fn awaited_count(&self, plan: &AnyPlan, position: usize) -> Option<u64>;
+    /// Returns the plan with this `nth` in the steps at `positions` that wait for an event.
+    fn with_awaited_count(&self, plan: &AnyPlan, positions: &[usize], nth: u64) -> AnyPlan;
     /// Returns the plan with these checkers disabled.
     fn without_checks(&self, plan: AnyPlan, names: &[String]) -> AnyPlan;
     /// Generates a plan with the scenario's own generator, rather than with the planner of a system file. Panics if the
@@ -171,7 +178,12 @@ impl<S: System> TypedOperations for PhantomData<S> {
         let plan = plan.typed::<S>();
         let mut knobs = Knobs::default().with_kernel(plan.knobs.kernel());
         knobs.without_checks.clone_from(&plan.knobs.without_checks);
-        Plan { knobs, trigger: Vec::new(), steps: Vec::new(), recorded: None, ..plan }.to_string()
+        let text = Plan { knobs, trigger: Vec::new(), steps: Vec::new(), recorded: None, ..plan }.to_string();
+        let setup_start = S::Setup::KEYS.iter().filter_map(|key| text.find(&format!("\n{key} = "))).min();
+        match setup_start.filter(|_| !S::NEEDS_SYSTEM_FILE) {
+            Some(newline) => text[..=newline].to_owned(),
+            None => text,
+        }
     }
 
     fn plan_text(&self, plan: &AnyPlan) -> String {
@@ -197,10 +209,29 @@ impl<S: System> TypedOperations for PhantomData<S> {
     fn without_checks(&self, plan: AnyPlan, names: &[String]) -> AnyPlan {
         let mut typed = plan.typed::<S>();
         typed.knobs.without_checks = Vec::from_iter(std::collections::BTreeSet::from_iter(names.iter().cloned()));
-        let body = AnyPlan::new(plan.system, typed).body;
-        let mut changed = AnyPlan { body, ..plan.clone() };
-        std::sync::Arc::make_mut(&mut changed.body).known_failures.clone_from(&plan.body.known_failures);
-        changed
+        plan.with_body_of(AnyPlan::new(plan.system, typed))
+    }
+
+    fn step_descriptions(&self, plan: &AnyPlan) -> Vec<String> {
+        let steps = plan.typed::<S>().steps;
+        steps.iter().enumerate().map(|(position, step)| describe_step(position, &step.action)).collect()
+    }
+
+    fn awaited_count(&self, plan: &AnyPlan, position: usize) -> Option<u64> {
+        match &plan.typed::<S>().steps.get(position)?.when {
+            When::On(on) => Some(on.nth),
+            _ => None,
+        }
+    }
+
+    fn with_awaited_count(&self, plan: &AnyPlan, positions: &[usize], nth: u64) -> AnyPlan {
+        let mut typed = plan.typed::<S>();
+        for position in positions {
+            if let When::On(on) = &mut typed.steps[*position].when {
+                on.nth = nth;
+            }
+        }
+        plan.with_body_of(AnyPlan::new(plan.system, typed))
     }
 
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String> {

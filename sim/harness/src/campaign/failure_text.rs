@@ -11,6 +11,7 @@ use crate::{
     campaign::save::FailureFiles,
     cases::TEST_CHECKER,
     failure::{ReportedFailure, SubjectKind},
+    known,
     plan::{Nanos, written::WrittenBytes},
     pool::{FinishedJob, interrupt},
     questions::explanation::{cheap_experiments, experiments},
@@ -126,7 +127,7 @@ pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -
     text.push_str(&test_output_section(system, result));
     text.push_str(&differing_writes_line(result));
     if verdict.class.is_violation() {
-        text.push_str(&format!("  fingerprint: {}\n", inline(&verdict.fingerprint)));
+        text.push_str(&format!("  fingerprint: {}\n", inline(&known::literal_case(&verdict.fingerprint))));
     }
     if verdict.step > 0 || verdict.class != Class::Harness {
         text.push_str(&format!(
@@ -218,7 +219,7 @@ pub fn full_report_body(plan: &AnyPlan, result: &RunResult, stderr: &str) -> Str
         row("property", spec.property);
     }
     row("detail", sentence::strip_rule_prefix(&verdict.check, &verdict.fingerprint, &verdict.detail));
-    row("fingerprint", &verdict.fingerprint);
+    row("fingerprint", &known::literal_case(&verdict.fingerprint));
     for hint in &result.hints {
         row("note", hint);
     }
@@ -284,9 +285,9 @@ pub(crate) fn format_explanation(plan: &AnyPlan, result: &RunResult, lines: &[St
     indented(lines) + &script_section(plan, result)
 }
 
-/// Returns the report section that names a failure's guilty step, or nothing if no experiment confirmed one.
-pub(crate) fn confirmed_cause_lines(result: &RunResult) -> String {
-    if result.guilty_step().is_some() { indented(&cause::headline(result)) } else { String::new() }
+/// Returns the report section that names a failure's cause, or nothing if no experiment has tested one.
+pub(crate) fn tested_cause_lines(result: &RunResult) -> String {
+    if result.has_tested_cause() { indented(&cause::headline(result)) } else { String::new() }
 }
 
 /// Escapes and indents the lines of a report.

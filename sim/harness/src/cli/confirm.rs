@@ -28,14 +28,16 @@ use crate::{
     error::Refused,
     evidence::Row,
     exit,
-    experiment::{Answer, Experiment, Rerun, stop_if},
+    experiment::{Answer, Experiment, Rerun},
     plan::{Nanos, Recorded},
     pool::{FinishedJob, Pool, interrupt},
     questions::{
-        fix_confidence::{self, Sightings},
+        explanation,
+        fix_confidence::Sightings,
         regression_plan::{RETRY_SEEDS, RegressionPlan, may_hide_failure},
         regression_test::{
-            MISS_CHANCE, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup, measure, run_seeds, test_build,
+            MISS_CHANCE, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup, run_seeds,
+            trial::{self, FIX_SEEDS, Goal, Outcome, Trial},
         },
     },
     text::{counted, inline},
@@ -45,29 +47,8 @@ use crate::{
 
 /// `confirm` stops running the old build after this many seeds reproduced the failure. If the new build then passes as
 /// many seeds as the old one ran, the chance that it does so without a fix falls to
-/// [`fix_confidence::FIXED_THRESHOLD`].
+/// [`FIXED_THRESHOLD`](crate::questions::fix_confidence::FIXED_THRESHOLD).
 const OLD_FAILURES_WANTED: u64 = 7;
-
-/// The maximum number of seeds for each build without `--runs`.
-const RUNS_DEFAULT: usize = 200;
-
-/// The new build stops early only after this many passes, because a wrong fix often just makes the bug rarer.
-const CLEAR_PASSES_MIN: u64 = 20;
-
-/// The new build stops early only after this many system calls, which cost some seconds. A cheap test thus also finds a
-/// bug that became much rarer. Unlike a time limit, this gives the same answer on every host.
-const CLEAR_CALLS_MIN: u64 = 300_000;
-
-/// The new build stops early only if the bug would have shown, except with this probability.
-const CLEAR_MISS_CHANCE: f64 = 0.001;
-
-/// The maximum number of seeds that the new build runs when no fix can be confirmed anyway, because there is no old
-/// build or it never reproduces the failure.
-const SEEDS_WITHOUT_BASELINE: usize = 20;
-
-/// `confirm` gives up on the new build if none of its first runs counts as a pass. It tries this many seeds, or as many
-/// as the old build ran if that is more.
-const RUNS_WITHOUT_PASS_MAX: u64 = 20;
 
 /// The caveat that `confirm` prints after it reports `fixed`. A wrong fix often moves the bug to a timing that this
 /// plan does not hit.
@@ -80,8 +61,8 @@ The new build has the present files and images, or what --system and --path name
 old build fails. Otherwise, that rate is measured on --old, or on the images, system file and releases that the plan
 pins, and is added to the plan unless you pass --no-update.
 
-Unless its runs are cheap, the command stops when the answer is clear. With --runs, the new build always runs all seeds,
-to find a bug that became rarer.
+Unless its runs are cheap, the command stops when the answer is clear. Cheap runs of a rare failure get more seeds. With
+--runs, the new build always runs that many, to find a bug that became rarer.
 
 Exit status:
   0    fixed: no seed fails on the new build, and the chance of that without a fix is at most 1 in 128
@@ -144,12 +125,19 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
 
     interrupt::listen()?;
-    let pool = pool.with_directory_listing(&regression.plan);
+    let pool = Pool { keeps_disks: true, ..pool.with_directory_listing(&regression.plan) };
     let mut results = ConfirmResults::new(RegressionPlan { is_sampled: true, ..regression.clone() });
-    results.run_new_build(pool, &[plan.seed])?;
+    if let Some(Rerun { mut done, .. }) = Experiment::for_report(&pool).one(regression.plan.clone())? {
+        results.regression.validate_pass(&mut done.result);
+        results.sightings.passes = u64::from(done.result.verdict.class == Class::Pass);
+        results.add_new_run(done);
+    }
     if !results.rules_out_fix() {
-        let mut is_rate_usable = args.old.is_none() && (old.is_some() || !plan.changed_files().is_empty());
-        if let Some(old) = old.as_ref().filter(|_| plan.measured.is_none() && measure::applies_to(&plan)) {
+        // A system without a system file is part of this program.
+        let is_rebuilt = !plan.system.needs_system_file && recorded.build != version::build_id();
+        let mut is_rate_usable =
+            args.old.is_none() && (old.is_some() || is_rebuilt || !plan.changed_files().is_empty());
+        if let Some(old) = old.as_ref().filter(|_| plan.measured.is_none() && !explanation::skips_experiments()) {
             plan.measured = old.measure(&plan, args.runs)?.map(Into::into);
             if let Some(test) = plan.measured.as_deref().filter(|_| !args.no_update) {
                 record_test(&plan, test, file)?;
@@ -165,7 +153,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
         if let Some(note) = note.as_ref().filter(|_| !args.json) {
             output::print(note);
         }
-        results = run_test(&test, baseline, pool, args.runs)?;
+        results = run_test(test, baseline, pool, args.runs)?;
         results.caveats.extend(note.filter(|_| args.json));
     }
 
@@ -196,23 +184,24 @@ enum Baseline {
 /// Runs the regression test on the new build, and first on the old one if that is the `baseline`. `runs` is the value
 /// of `--runs`. Stops early if a run on the new build fails, or may have hidden the recorded failure.
 fn run_test(
-    test: &RegressionTest,
+    mut test: RegressionTest,
     baseline: Baseline,
     pool: Pool,
     runs: Option<usize>,
 ) -> std::io::Result<ConfirmResults> {
-    let mut seeds: Vec<u64> = test.fresh_seeds().take(runs.unwrap_or(RUNS_DEFAULT)).collect();
+    let mut passes_min = 0;
     let mut results = ConfirmResults::new(test.regression.clone());
     results.has_flaky_setup = test.has_flaky_setup();
     results.has_baseline = !matches!(baseline, Baseline::Missing);
     match baseline {
         Baseline::Recorded(rate) => {
             results.sightings = rate;
-            results.passes_min = rate.passes_needed(MISS_CHANCE);
+            passes_min = rate.passes_needed(MISS_CHANCE);
         }
         Baseline::Build(old) => {
             let plan = AnyPlan { measured: test.measured.clone(), ..old.plan.clone() }.regression_test();
             let old_test = RegressionPlan { plan, ..test.regression.clone() };
+            let seeds: Vec<u64> = test.fresh_seeds().take(runs.unwrap_or(FIX_SEEDS as usize)).collect();
             run_seeds(
                 &mut Experiment::new(&old.limited_pool()),
                 &old_test,
@@ -224,20 +213,17 @@ fn run_test(
         Baseline::Missing => {}
     }
 
-    results.run_new_build(pool, &test.failed_seeds())?;
-    if results.rules_out_fix() {
-        return Ok(results);
-    }
-    // Those seeds were selected because they failed, so their passes are not a random sample.
-    results.sightings.passes = 0;
-    // The runs of a system without a system file are always cheap.
-    results.stops_when_clear = runs.is_none() && test.regression.plan.system.needs_system_file;
-
-    // Without a failure on an old build, no number of passes would confirm anything.
-    if results.sightings.failures == 0 {
-        seeds.truncate(SEEDS_WITHOUT_BASELINE);
-    }
-    results.run_new_build(pool, &seeds)?;
+    test.regression.clone_from(&results.regression);
+    let goal = Goal::Fix { rate: results.sightings, passes_min, seeds: runs.map(|runs| runs as u64) };
+    let mut trials = [Trial::new(test, goal)];
+    trial::run_all(&mut Experiment::for_report(&pool), &mut trials, "on the new build", &mut |_, trial, done| {
+        results.regression.clone_from(&trial.test.regression);
+        results.add_new_run(done);
+    })?;
+    let [trial] = trials;
+    results.sightings.passes = trial.passes();
+    results.is_ruled_out = trial.outcome() == Outcome::RuledOut;
+    results.caveats += &trial.aim_lines();
     Ok(results)
 }
 
@@ -296,12 +282,8 @@ struct ConfirmResults {
     has_baseline: bool,
     /// Whether the setup fails with some seeds on the old build. Such runs of the new build then void no others.
     has_flaky_setup: bool,
-    /// The number of passes that a recorded rate requires.
-    passes_min: u64,
-    /// Whether the new build stops once the answer is clear.
-    stops_when_clear: bool,
-    /// The number of system calls in the new build's runs.
-    calls: u64,
+    /// Whether the passes of the new build rule out luck.
+    is_ruled_out: bool,
 }
 
 /// The runs of one build that count neither as a pass nor as a failure, for example because they reached no verdict.
@@ -322,16 +304,8 @@ impl ConfirmResults {
             caveats: String::new(),
             has_baseline: false,
             has_flaky_setup: false,
-            passes_min: 0,
-            stops_when_clear: false,
-            calls: 0,
+            is_ruled_out: false,
         }
-    }
-
-    /// Runs the seeds on the new build, and records their results.
-    fn run_new_build(&mut self, pool: Pool, seeds: &[u64]) -> std::io::Result<()> {
-        let regression = self.regression.clone();
-        test_build(&regression, pool, seeds, "on the new build", &mut |done| self.add_new_run(done))
     }
 
     /// Returns a clause with the counts of both builds.
@@ -375,22 +349,15 @@ impl ConfirmResults {
         if self.sightings.failures >= OLD_FAILURES_WANTED { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// Records a run on the new build. Breaks if the run failed or may have hidden the recorded failure, or if many
-    /// seeds ran without any pass that counts.
-    fn add_new_run(&mut self, mut done: FinishedJob) -> ControlFlow<()> {
+    /// Records a validated run on the new build.
+    fn add_new_run(&mut self, done: FinishedJob) {
         // Teams list a failure in `known` until it is fixed, so no entry may accept the recorded failure here.
-        // `validate_pass` marks a run with any other known failure as proving nothing.
-        self.regression.validate_pass(&mut done.result);
-        self.calls += done.result.stats.steps;
         let no_known_failures = [];
         if !(self.has_flaky_setup && fails_in_setup(&done.result)) {
             self.totals.add(&RunRecord::new(&self.regression.plan, &done.result, &no_known_failures));
         }
         match done.result.verdict.class {
-            Class::Pass => {
-                self.sightings.passes += 1;
-                self.caveats = self.regression.caveats(&done.result);
-            }
+            Class::Pass => self.caveats = self.regression.caveats(&done.result),
             class if class.is_violation() => self.failure = Some(done),
             _ if may_hide_failure(&done.result) => {
                 // This run decides the conclusion, so it replaces any earlier example.
@@ -399,14 +366,6 @@ impl ConfirmResults {
             }
             _ => self.add_uncounted("new", done),
         }
-
-        let sightings = self.sightings;
-        let uncounted = self.uncounted.get("new").map_or(0, |runs| runs.count);
-        let is_futile = sightings.passes == 0 && uncounted >= RUNS_WITHOUT_PASS_MAX.max(sightings.seeds);
-        let is_clear = sightings.luck() <= fix_confidence::FIXED_THRESHOLD
-            && self.calls >= CLEAR_CALLS_MIN
-            && sightings.passes >= sightings.passes_needed(CLEAR_MISS_CHANCE).max(CLEAR_PASSES_MIN);
-        stop_if(self.rules_out_fix() || is_futile || (is_clear && self.stops_when_clear))
     }
 
     /// Records a run of the "old" or "new" build that proves nothing. The first one is kept as the example.
@@ -441,8 +400,7 @@ impl ConfirmResults {
             None if self.assess_new_build().status != exit::PASSED => Conclusion::PassesProveNothing,
             None if !self.has_baseline => Conclusion::NoOldBuild,
             None if self.sightings.failures == 0 => Conclusion::OldBuildPasses,
-            None if self.sightings.luck() > fix_confidence::FIXED_THRESHOLD => Conclusion::TooFewSeeds,
-            None if self.sightings.passes < self.passes_min => Conclusion::TooFewSeeds,
+            None if !self.is_ruled_out => Conclusion::TooFewSeeds,
             None => Conclusion::Fixed,
         }
     }
@@ -472,6 +430,10 @@ impl ConfirmResults {
             ),
             Conclusion::OldBuildPasses => format!("{counts}, so the passes say nothing; {remedy}"),
             Conclusion::TooFewSeeds => format!("{counts}; {}; {remedy}", sightings.luck_in_words()),
+            // If every seed failed, they may all repeat one experiment.
+            Conclusion::Fixed if sightings.failures == sightings.seeds => {
+                return format!("fixed: {counts}\n{FIXED_CAVEAT}\n");
+            }
             Conclusion::Fixed => {
                 return format!(
                     "fixed: {counts}; {}\n{}\n{FIXED_CAVEAT}\n",

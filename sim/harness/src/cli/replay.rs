@@ -44,7 +44,7 @@ use crate::{
     known,
     plan::Nanos,
     pool::{FinishedJob, Pool, interrupt},
-    questions::{blame, diagnosis, regression_plan::RegressionPlan, regression_test::RegressionTest},
+    questions::{blame, cause_proof, diagnosis, regression_plan::RegressionPlan, regression_test::RegressionTest},
     run::RunOptions,
     text::inline,
     verdict::Class,
@@ -65,7 +65,7 @@ With --present, --system, --path or several seeds:
   0    no run failed, and each plan passed under the conditions of its recorded failure
   1    a run failed: a checker reported a violation that is not known
   3    no run failed, but the runs of some plan prove nothing
-Without --seeds, the saved failure of a system file runs as many seeds as its failure rate requires, at most 100 more.
+Without --seeds, a saved failure runs as many seeds as its failure rate requires, within a limit on their work.
 
 With --bisect, for `git bisect run`:
   0    no violation
@@ -212,8 +212,8 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     Ok(status)
 }
 
-/// Returns the test with which each plan continues if its own seed does not fail. Only the recorded failures of system
-/// files have one, and only if no option asks for a single run.
+/// Returns the test with which each plan continues if its own seed does not fail. Only recorded failures have
+/// one, and only if no option asks for a single run.
 fn regression_tests(
     args: &Args,
     systems: Systems,
@@ -222,7 +222,7 @@ fn regression_tests(
 ) -> Result<Vec<Option<RegressionTest>>, Refused> {
     let test = |(plan, regression): (&AnyPlan, &RegressionPlan)| {
         let has_failure = plan.recorded.as_ref().is_some_and(|recorded| recorded.class.is_violation());
-        let has_test = has_failure && plan.system.needs_system_file && !args.is_for_one_run();
+        let has_test = has_failure && !args.is_for_one_run();
         has_test.then(|| args.build.test_for(systems, plan, regression)).transpose()
     };
     saved.iter().zip(regressions).map(test).collect()
@@ -298,7 +298,19 @@ fn run_once(
         Some(saved) => saved.to_vec(),
         None => regressions.iter().map(|regression| regression.plan.clone()).collect(),
     };
-    let (pool, results) = run_plans(args, system, &plans)?;
+    let (pool, mut results) = run_plans(args, system, &plans)?;
+    let mut pending = Vec::new();
+    for (position, done) in results.iter_mut().enumerate() {
+        let Some(done) = done.as_mut().filter(|_| plans[position].recorded.is_none()) else { continue };
+        regressions[position].validate_pass(&mut done.result);
+        if let Some(Some(test)) = tests.get(position)
+            && test.needs_more_seeds(&done.result)
+        {
+            let has_missed_step = regressions[position].missed_needed_step(&done.result);
+            pending.push(regression::Pending { position, test: test.clone(), has_missed_step });
+        }
+    }
+    let mut tested = regression::run_all(args, pool, pending)?;
 
     let build = LazyCell::new(version::build_id);
     // `worst` is the status of the plans that are compared with a recorded outcome, or that run with `--bisect`. The
@@ -309,15 +321,10 @@ fn run_once(
     for (((file, plan), regression), done) in args.files.iter().zip(&plans).zip(regressions).zip(results) {
         // An interruption leaves some plans without a result.
         let Some(mut done) = done else { continue };
-        if plan.recorded.is_none() {
-            regression.validate_pass(&mut done.result);
-        }
         let differences = plan.recorded.is_some().then(|| plan.differences_from_recorded(&done.result, &build));
         let replayed = ReplayedRun { file, plan, regression, differences: differences.as_deref() };
-        if let Some(Some(test)) = tests.get(done.number as usize)
-            && regression::needs_more_seeds(test, &done.result)
-        {
-            let (assessment, entry) = regression::run(args, pool, &replayed, test.clone(), done)?;
+        if let Some(tested) = tested.remove(&(done.number as usize)) {
+            let (assessment, entry) = regression::report(args, pool, &replayed, tested, done)?;
             assessments.push(assessment);
             entries.push(entry);
             continue;
@@ -441,6 +448,9 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Fi
             let is_old_bug = args.present && regression.is_reproduced_by(verdict);
             let search = if is_old_bug { Search::Guess } else { Search::Thorough };
             diagnosis::diagnose(&control_pool, plan, done, search)?;
+            if !is_old_bug {
+                cause_proof::prove(&control_pool, plan, done, cause_proof::REPLAY_WORK)?;
+            }
         }
     }
     if args.timeline {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    any::{AnySystem, Depth, Search, Systems},
+    any::{AnyPlan, AnySystem, Depth, Search, Systems},
     called,
     campaign::{failure_text, overwrite::OutputKind, save},
     cli::{
@@ -23,7 +23,7 @@ use crate::{
     plan::Nanos,
     pool::{self, Pool, interrupt},
     questions::{
-        comparison_runs, diagnosis, explanation,
+        comparison_runs, diagnosis, explanation, known_entry,
         regression_test::measure,
         shrinker::{INTERRUPTED_CHECK, Shrinker},
         shrunk::ShrunkPlan,
@@ -45,7 +45,7 @@ Exit status:
 /// shrink budget if that is more, but never continue past the pool's deadline.
 const REPORT_TIME_MIN: Duration = Duration::from_secs(20);
 
-/// With a system file, the search for lost writes gets one part in this many of the budget, and the page half as much.
+/// The search for lost writes gets one part in this many of the budget, and the page half as much.
 const EXTRAS_TIME_DIVISOR: u32 = 6;
 
 /// The share of its remaining time that `shrink` keeps for the regression test, unless removing steps needs it.
@@ -53,6 +53,10 @@ const MEASURING_TIME_SHARE: f64 = 0.4;
 
 /// The `Accept:` line after an unfinished search, whose remaining steps need not be the failure's cause.
 const UNFINISHED_ADVICE: &str = "Accept:    shrink the smaller plan to the end to get an entry for `known`\n";
+
+/// The `Accept:` line if the entry that describes the smaller plan does not accept the original one.
+const REJECTED_ADVICE: &str =
+    "Accept:    an entry for `known` that describes these steps does not accept the failure of the original plan\n";
 
 /// Arguments of `shrink`.
 #[derive(clap::Args)]
@@ -108,7 +112,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
 
     let save = |best: &ShrunkPlan| save::write_atomically(&out, &best.file_text()).map_err(input::save_error);
-    let share = if measure::applies_to(&plan) { MEASURING_TIME_SHARE } else { 0.0 };
+    let share = if explanation::skips_experiments() { 0.0 } else { MEASURING_TIME_SHARE };
     let measuring_time = shrinker.deadline.saturating_duration_since(Instant::now()).mul_f64(share);
     shrinker.deadline -= measuring_time;
     shrinker.spare_time = measuring_time;
@@ -131,8 +135,11 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         unshrunk,
     )?;
     save(&shrunk)?;
+    shrunk.prove_cause(&shrinker.pool)?;
+    save(&shrunk)?;
+    let advice = accept_advice(&shrinker.pool, &plan, &first_symptom, &shrunk)?;
     // The plan and its test are complete, so the rest must not use up a large budget.
-    let extras_budget = args.budget.duration() / if plan.system.needs_system_file { EXTRAS_TIME_DIVISOR } else { 1 };
+    let extras_budget = args.budget.duration() / EXTRAS_TIME_DIVISOR;
     let extras_deadline = deadline.min(Instant::now() + extras_budget.max(REPORT_TIME_MIN));
     let experiments = explanation::experiments(&shrunk.plan, &shrunk.result, Depth::Until(extras_deadline));
     if let Some(story) = &mut shrunk.result.story {
@@ -145,7 +152,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let ShrunkPlan { plan: smallest, result, .. } = &shrunk;
     let progress = progress_line(&shrunk, plan.body.steps.len());
     let mut explanation =
-        failure_text::confirmed_cause_lines(result) + &failure_text::format_explanation(smallest, result, &experiments);
+        failure_text::tested_cause_lines(result) + &failure_text::format_explanation(smallest, result, &experiments);
     if result.verdict.fingerprint != first_symptom {
         explanation +=
             &format!("  in the original plan, this cause has another symptom: {}\n", text::inline(&first_symptom));
@@ -157,15 +164,27 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         plan.system.command,
         called::word(&out)
     ));
-    if plan.system.needs_system_file {
-        let cause = plan.system.backend.suggested_cause(smallest, result);
-        if shrunk.is_done || cause.is_empty() {
-            output::print(&known::accept_advice(&result.verdict.fingerprint, &cause));
-        } else {
-            output::print(UNFINISHED_ADVICE);
-        }
-    }
+    output::print(&advice);
     Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
+}
+
+/// Returns the `Accept:` line for a system file, with an entry that accepts the failure of the `original` plan.
+fn accept_advice(pool: &Pool, original: &AnyPlan, symptom: &str, shrunk: &ShrunkPlan) -> std::io::Result<String> {
+    if !original.system.needs_system_file {
+        return Ok(String::new());
+    }
+    let cause = original.system.backend.suggested_cause(&shrunk.plan, &shrunk.result);
+    if !shrunk.is_done && !cause.is_empty() {
+        return Ok(UNFINISHED_ADVICE.to_owned());
+    }
+    if cause.is_empty() || known::is_too_broad(symptom, &cause) {
+        return Ok(known::accept_advice(symptom, &cause));
+    }
+    Ok(match known_entry::accepts(pool, original, symptom, &cause)? {
+        Some(true) => known::accept_advice(symptom, &cause),
+        Some(false) => REJECTED_ADVICE.to_owned(),
+        None => UNFINISHED_ADVICE.to_owned(),
+    })
 }
 
 /// Checks that the smaller plan and its HTML report replace neither the `inputs`, each other nor an unrelated file.

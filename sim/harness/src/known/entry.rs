@@ -18,8 +18,8 @@ const OLD_RULES_PREFIX: &str = "**";
 /// names of test cases, that is, names without their package, module or suite.
 const SHORT_NAMES_PREFIX: &str = "old rules for short names: ";
 
-/// In a corpus, this prefix marks a `known` entry that must equal the whole fingerprint, not just a part of it.
-const EXACT_PREFIX: &str = "==";
+/// This prefix marks a `known` entry that must equal the whole fingerprint, and in which `*` is no wildcard.
+pub(super) const EXACT_PREFIX: &str = "==";
 
 /// In a corpus, this prefix marks an entry that accepts a whole verdict class, as with `--known liveness`. The name of
 /// the class follows.

@@ -76,7 +76,8 @@ impl Pattern {
         let (fingerprint, unrelated) = split_unrelated_cases(fingerprint);
         let pattern = match self {
             Self::Exact(expected) => {
-                let rest = fingerprint.strip_prefix(split_unrelated_cases(expected).0)?;
+                let (expected, escaped) = (split_unrelated_cases(expected).0, inline(fingerprint));
+                let rest = fingerprint.strip_prefix(expected).or_else(|| escaped.strip_prefix(expected))?;
                 return (rest.is_empty() || rest.starts_with(MESSAGE_CLAUSE_START)).then_some(Match::Proper);
             }
             Self::Substring(pattern) | Self::TestCase(pattern) => split_unrelated_cases(pattern).0,

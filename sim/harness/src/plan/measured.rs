@@ -28,13 +28,15 @@ pub(crate) struct MeasuredTest {
     pub round: Option<usize>,
     /// The TOML text of the test's knobs and steps, if they differ from the plan's.
     pub stronger: Option<String>,
+    /// Whether a replay passes although the test is too weak. Releases up to 0.7.0 lack the key, and accept that.
+    pub accepts_weak: bool,
     /// The value of [`MeasuredTest::hash_with`] at the time of the measurement.
     pub hash: String,
 }
 
 impl MeasuredTest {
     /// Hashes the measurement together with the printed `plan`, so that an edit of either is noticed. Users may edit
-    /// `needs`, which does not affect the rate.
+    /// `needs` and `accept-weak`, which do not affect the rate.
     pub fn hash_with(&self, plan: &str) -> String {
         let stronger = self.stronger.as_deref().unwrap_or_default();
         let text = format!("{plan}{stronger}{} {} {}", self.seeds, list(&self.failed), self.round.unwrap_or(0));
@@ -53,7 +55,7 @@ impl MeasuredTest {
     pub(super) fn read(recorded: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(spot) = recorded.spot("test") else { return Ok(None) };
         let table = spot.fields("[recorded.test]")?;
-        table.only(&["seeds", "failed", "setup-fails", "needs", "round", "stronger", "hash"])?;
+        table.only(&["seeds", "failed", "setup-fails", "needs", "round", "stronger", "accept-weak", "hash"])?;
         Ok(Some(Self {
             seeds: table.required("seeds", Some("seeds = 12"))?,
             failed: read_set(&table, "failed", |seed| u64::read(&seed))?,
@@ -61,6 +63,7 @@ impl MeasuredTest {
             needs: read_set(&table, "needs", |step| u64::read(&step).map(|step| step as usize))?,
             round: table.optional::<u64>("round")?.filter(|steps| *steps > 0).map(|steps| steps as usize),
             stronger: table.optional("stronger")?,
+            accepts_weak: table.optional("accept-weak")?.unwrap_or(true),
             hash: table.optional("hash")?.unwrap_or_default(),
         }))
     }
@@ -70,6 +73,7 @@ impl MeasuredTest {
         out.push_str("\n[recorded.test] # the regression test, and its results on the build with the bug\n");
         out.push_str(&format!("seeds = {}\nfailed = {}\n", self.seeds, list(&self.failed)));
         out.push_str(&format!("needs = {}\nhash = {}\n", list(&self.needs), quoted(&self.hash)));
+        out.push_str(&format!("accept-weak = {}\n", self.accepts_weak));
         if self.setup_fails {
             out.push_str("setup-fails = true\n");
         }

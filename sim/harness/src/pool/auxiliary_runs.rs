@@ -30,7 +30,7 @@ pub(crate) fn in_worker(
     limit: Option<Nanos>,
 ) -> RunResult {
     let mut result = RunResult::harness("worker", "the run was interrupted");
-    let job = Job { number: 0, plan, options, limit: None, disks_directory: None };
+    let job = Job { number: 0, plan, options, limit: None, disks_directory: None, tried_entry: None };
     let started = Pool::new(system, 1, limit).run(std::iter::once(job), |done| {
         result = done.result;
         ControlFlow::Continue(())

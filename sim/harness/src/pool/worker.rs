@@ -28,6 +28,7 @@ use crate::{
     any::{AnyPlan, Systems},
     exit, invocation,
     isolated::large_value_to_json,
+    known::KnownEntry,
     result::RunResult,
     run::RunOptions,
 };
@@ -59,12 +60,22 @@ pub struct Job {
     /// The directory for the [disks](super::disks) of a failing run. The pool sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disks_directory: Option<PathBuf>,
+    /// An entry for `known` that the plan's text lacks, so that the run tests its cause too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tried_entry: Option<String>,
 }
 
 impl Job {
     /// Creates a job that runs `plan` with the default options.
     pub fn new(number: u64, plan: &AnyPlan) -> Self {
-        Self { number, plan: plan.to_string(), options: RunOptions::default(), limit: None, disks_directory: None }
+        Self {
+            number,
+            plan: plan.to_string(),
+            options: RunOptions::default(),
+            limit: None,
+            disks_directory: None,
+            tried_entry: None,
+        }
     }
 
     /// Creates a job with the default options, for a pool that runs no other job, so that its number does not matter.
@@ -139,6 +150,7 @@ fn run_job(systems: Systems, job: &Job) -> RunResult {
         Ok(plan) => {
             inject_worker_defects(&plan.test_defects);
             super::disks::set_directory(job.disks_directory.clone());
+            let plan = plan.with_known_failures(&Vec::from_iter(job.tried_entry.as_deref().map(KnownEntry::parse)));
             plan.system.backend.run(&plan, &job.options, job.limit)
         }
         Err(error) => RunResult::harness("plan", format!("the worker cannot read the plan: {error}")),

@@ -24,7 +24,7 @@ pub fn diagnose(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob, search: Sea
     let diagnosis = find_cause(pool, plan, done, search)?;
     let Diagnosis { guilty, cut, control, mut lines, fails_without_power_loss } = diagnosis;
     let (short_plan, short_result) = match &cut {
-        Some(CutPlan { plan, result }) if guilty.is_some() => (plan, result),
+        Some(CutPlan { plan, result, .. }) if guilty.is_some() => (plan, result),
         _ => (plan, &done.result),
     };
     done.blame = match control {

@@ -1,11 +1,14 @@
-//! Runs a saved failure's regression test with many seeds, for `replay` and `confirm`.
+//! A saved failure's regression test, which `replay`, `confirm` and `fuzz` run on a later build.
 //!
 //! A minimal plan explains a bug well, but often fails with few seeds. So `measure` looks for a stronger variant while
-//! the buggy build is still there, and records how often it fails. That rate decides a later build's number of seeds.
+//! the buggy build is still there, and records how often it fails. That rate decides how many seeds a `trial` runs.
+//! An edit can also move the bug to another event, so `aims` then tries the faults at the other matching events.
 
+mod aims;
 pub mod measure;
+pub mod trial;
 
-use std::{collections::BTreeSet, io, ops::ControlFlow, sync::Arc};
+use std::{collections::BTreeSet, io, ops::ControlFlow, sync::Arc, time::Duration};
 
 use self::measure::MEASURED_SEEDS_MAX;
 use crate::{
@@ -13,8 +16,11 @@ use crate::{
     experiment::{Answer, Experiment, Rerun, Why, stop_if},
     notices::progress::{Progress, Work},
     plan::measured::MeasuredTest,
-    pool::{FinishedJob, NOT_REPEATABLE, Pool},
-    questions::{fix_confidence::Sightings, regression_plan::RegressionPlan},
+    pool::{NOT_REPEATABLE, Pool},
+    questions::{
+        fix_confidence::Sightings,
+        regression_plan::{RegressionPlan, may_hide_failure},
+    },
     result::RunResult,
     run::RUN_TIMEOUT,
     verdict::Class,
@@ -23,8 +29,11 @@ use crate::{
 /// The accepted chance that a regression test passes although its bug is back.
 pub const MISS_CHANCE: f64 = 0.01;
 
-/// The most seeds that a regression replay runs for one plan, besides the plan's own.
-pub const SEEDS_MAX: u64 = 100;
+/// The [work](crate::experiment::work) after which a test gets no further seed, once it has had [`SEEDS_GRANTED`].
+const WORK_MAX: Duration = Duration::from_secs(30);
+
+/// The number of seeds that a test gets if it needs them, however expensive they are.
+const SEEDS_GRANTED: u64 = 100;
 
 /// The number of passes that a plan without a failure rate needs.
 const PASSES_WITHOUT_RATE: u64 = 10;
@@ -42,12 +51,26 @@ pub struct RegressionTest {
     pub regression: RegressionPlan,
     /// The test's results on the build with the bug.
     pub measured: Option<Arc<MeasuredTest>>,
+    /// The stronger variant that was measured before the saved plan was edited.
+    outdated: Option<AnyPlan>,
+    /// The numbers of the steps that wait for another event than in the saved plan.
+    replaced_steps: BTreeSet<usize>,
 }
 
 impl RegressionTest {
     /// Combines the `saved` plan's measurement with `regression`, which comes from [`AnyPlan::regression_test`].
     pub fn new(saved: &AnyPlan, regression: RegressionPlan) -> Self {
-        Self { regression: RegressionPlan { is_sampled: true, ..regression }, measured: saved.measured.clone() }
+        Self {
+            outdated: saved.outdated_test.as_ref().and_then(|text| regression.plan.with_knobs_and_steps(text)),
+            regression: RegressionPlan { is_sampled: true, ..regression },
+            measured: saved.measured.clone(),
+            replaced_steps: BTreeSet::new(),
+        }
+    }
+
+    /// Whether the test may pass with fewer passes than it needs.
+    pub fn accepts_weak(&self) -> bool {
+        self.measured.as_ref().is_none_or(|measured| measured.accepts_weak)
     }
 
     /// Returns the recorded failure rate.
@@ -74,9 +97,18 @@ impl RegressionTest {
         later.filter(move |seed| *seed >= next)
     }
 
-    /// Returns `count` seeds, but at most [`SEEDS_MAX`], with the likeliest to fail first.
-    pub fn likeliest_seeds(&self, count: u64) -> Vec<u64> {
-        self.failed_seeds().into_iter().chain(self.fresh_seeds()).take(count.min(SEEDS_MAX) as usize).collect()
+    /// Returns all seeds, with the likeliest to fail first.
+    fn likeliest_seeds(&self) -> impl Iterator<Item = u64> + use<> {
+        self.failed_seeds().into_iter().chain(self.fresh_seeds())
+    }
+
+    /// Whether other seeds can say more than the validated `result` of the plan's own seed.
+    pub fn needs_more_seeds(&self, result: &RunResult) -> bool {
+        match result.verdict.class {
+            Class::Pass => true,
+            Class::Unarmed => !may_hide_failure(result) && self.regression.changed_settings.is_empty(),
+            _ => self.has_flaky_setup() && fails_in_setup(result),
+        }
     }
 
     /// Whether the setup also failed with some seeds on the build with the bug.
@@ -91,19 +123,20 @@ impl RegressionTest {
         let plan = self.regression.plan.clone();
         let backend = plan.system.backend;
         let all_steps = (1..=plan.body.steps.len()).collect();
-        if self.passes_needed() > SEEDS_MAX
+        if self.passes_needed() > SEEDS_GRANTED
             || self.measured.is_none()
             || backend.with_replaced_event(&plan, &all_steps).is_none()
         {
             return Ok(None);
         }
 
-        let seeds = self.likeliest_seeds(self.passes_needed());
+        let seeds: Vec<u64> = self.likeliest_seeds().take(self.passes_needed() as usize).collect();
         let missed = steps_always_missed(&self.regression, pool, &seeds)?;
         if let Some((description, plan)) = backend.with_replaced_event(&plan, &missed) {
             let replaced = RegressionPlan { plan, ..self.regression.clone() };
             if steps_always_missed(&replaced, pool, &seeds[..REPLACEMENT_SEEDS.min(seeds.len())])?.is_empty() {
                 self.regression = replaced;
+                self.replaced_steps = missed;
                 return Ok(Some(format!("an awaited event no longer occurs, so the test waits for {description}\n")));
             }
         }
@@ -139,23 +172,6 @@ pub fn run_seeds(
         bar.add_run();
         on_run(rerun)
     })?;
-    Ok(())
-}
-
-/// Runs a plan with each seed on the build under test. If the time runs out, `on_done` also gets a violation that
-/// finished ahead of its turn.
-pub fn test_build(
-    regression: &RegressionPlan,
-    pool: Pool,
-    seeds: &[u64],
-    label: &str,
-    on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
-) -> io::Result<()> {
-    let mut experiment = Experiment::for_report(&Pool { keeps_disks: true, ..pool });
-    run_seeds(&mut experiment, regression, seeds, label, &mut |rerun| on_done(rerun.done))?;
-    if let Some(violation) = experiment.take_early().into_iter().find(|rerun| rerun.answer == Answer::Other) {
-        let _ = on_done(violation.done);
-    }
     Ok(())
 }
 

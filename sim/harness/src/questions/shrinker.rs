@@ -1,7 +1,5 @@
 //! Runs the candidate plans of a shrink on workers, and keeps the smallest one that fails in the same way.
 
-mod failure_rate;
-
 use std::time::{Duration, Instant};
 
 use crate::{
@@ -69,7 +67,7 @@ impl Shrinker {
         let plan = AnyPlan { recorded: None, ..plan.clone() };
         // With `confirm`, the pool collects the report's data in the second run.
         let options = RunOptions { report: !confirm, ..RunOptions::default() };
-        Ok(match Experiment::for_report(&pool).one(Variant { plan, options })? {
+        Ok(match Experiment::for_report(&pool).one(Variant::with_options(&plan, options))? {
             Some(Rerun { done, .. }) => (done.result, done.history),
             None => (RunResult::harness(INTERRUPTED_CHECK, "the run was interrupted"), None),
         })
@@ -96,6 +94,7 @@ impl Shrinker {
             is_done: false,
             blame: None,
             test: None,
+            earlier_plans: Vec::new(),
         };
         let bar = Progress::begin(Work::Runs(None), &format!("{} steps", plan.body.steps.len()));
         let backend = plan.system.backend;
@@ -138,14 +137,8 @@ impl Shrinker {
 impl Shrinking<'_> {
     /// Applies the general simplifications until none is left or time runs out: fewer steps, shorter times and default
     /// settings. Only removing steps may use the `spare_time` after the `deadline`.
-    ///
-    /// Shorter times and default settings can make the failure rarer. For a system file, this therefore compares the
-    /// final plan with the first one that had as few steps, and goes back to that plan if it fails clearly more often.
     fn simplify(&mut self, deadline: Instant, spare_time: Duration) -> anyhow::Result<()> {
-        let system = self.best.plan.system;
-        let mut search = system.typed.start_shrinking(&self.best.plan);
-        // The first plan that had as few steps as the best one, before its times and settings were tidied up.
-        let mut untidy = (self.best.plan.clone(), self.best.result.clone());
+        let mut search = self.best.plan.system.typed.start_shrinking(&self.best.plan);
         let mut has_skipped_candidates = false;
         while !search.is_finished() {
             // The last round is long and rarely removes a step, so it would only use up the spare time.
@@ -157,9 +150,6 @@ impl Shrinking<'_> {
             };
             match found {
                 Ok((simplification, rerun)) => {
-                    if rerun.plan.body.steps.len() < self.best.plan.body.steps.len() {
-                        untidy = (rerun.plan.clone(), rerun.done.result.clone());
-                    }
                     search.adopt(simplification.clone(), &rerun.plan);
                     self.adopt(&simplification.description, rerun)?;
                 }
@@ -171,14 +161,6 @@ impl Shrinking<'_> {
         }
         // A candidate that timed out might have failed on another host.
         self.best.is_done = search.is_finished() && !has_skipped_candidates && self.experiment.host_failures() == 0;
-
-        self.bar.set_message("comparing failure rates".to_owned());
-        self.experiment.set_deadline(Some(deadline));
-        // Without a system file, `confirm` can run many seeds cheaply, so the failure rate does not matter.
-        let should_compare_rates = system.needs_system_file && untidy.0.to_string() != self.best.plan.to_string();
-        if should_compare_rates && failure_rate::fails_more_often(&mut self.experiment, &untidy.0, &self.best.plan)? {
-            (self.best.plan, self.best.result) = untidy;
-        }
         Ok(())
     }
 
@@ -216,6 +198,9 @@ impl Shrinking<'_> {
 
     fn adopt(&mut self, change: &str, Rerun { plan, done, .. }: Rerun) -> anyhow::Result<()> {
         self.bar.set_message(format!("{} steps: {change}", plan.body.steps.len()));
+        if plan.body.steps.len() < self.best.plan.body.steps.len() {
+            self.best.earlier_plans.push(plan.clone());
+        }
         (self.best.plan, self.best.result) = (plan, done.result);
         (self.on_better)(&self.best)
     }

@@ -4,7 +4,7 @@ use crate::{
     any::{AnyPlan, Search, StrongerPlan},
     plan::{measured::MeasuredTest, to_toml_comment},
     pool::{FinishedJob, Pool, interrupt},
-    questions::{diagnosis, regression_test::measure},
+    questions::{cause_proof, diagnosis, explanation, regression_test::measure},
     report::{RunHistory, blame::Blame, cause},
     result::RunResult,
     version,
@@ -26,17 +26,41 @@ pub struct ShrunkPlan {
     pub blame: Option<Blame>,
     /// The regression test, once it is measured.
     pub(super) test: Option<MeasuredTest>,
+    /// The first plan with each smaller number of steps that shrinking found, the longest first.
+    pub(super) earlier_plans: Vec<AnyPlan>,
 }
 
 impl ShrunkPlan {
     /// Chooses and measures the regression test until the pool's deadline. Returns a line with the result, or an empty
-    /// string if this plan needs no such test.
-    pub fn measure(&mut self, pool: Pool, unshrunk: Vec<StrongerPlan>) -> std::io::Result<String> {
-        if !measure::applies_to(&self.plan) || interrupt::happened() {
+    /// string if there are no experiments.
+    pub fn measure(&mut self, pool: Pool, mut unshrunk: Vec<StrongerPlan>) -> std::io::Result<String> {
+        if explanation::skips_experiments() || interrupt::happened() {
             return Ok(String::new());
         }
-        self.test = measure::measure(pool, &self.plan_as_saved(), &self.result, unshrunk, measure::MEASURED_SEEDS_MAX)?;
-        Ok(measure::summary_line(self.test.as_ref()))
+        // One seed does not need the last steps and settings that shrinking removed, but other seeds often do.
+        let mut steps_min = 0;
+        for plan in self.earlier_plans.iter().rev() {
+            if plan.body.steps.len() >= steps_min {
+                steps_min = (plan.body.steps.len() * 3).div_ceil(2);
+                unshrunk.push(StrongerPlan { plan: plan.clone(), round: None });
+            }
+        }
+
+        let plan = self.plan_as_saved();
+        let measurement = measure::measure(pool, &plan, &self.result, unshrunk, measure::MEASURED_SEEDS_MAX)?;
+        let line = measure::summary_line(measurement.as_ref());
+        self.test = measurement.map(|measurement| measurement.test);
+        Ok(line)
+    }
+
+    /// Tests with fresh seeds which steps the failure needs.
+    pub fn prove_cause(&mut self, pool: &Pool) -> std::io::Result<()> {
+        let plan = AnyPlan { measured: self.test.clone().map(Into::into), ..self.plan_as_saved() };
+        let mut done = FinishedJob::new(0, self.result.clone(), String::new());
+        done.blame.clone_from(&self.blame);
+        cause_proof::prove(pool, &plan, &mut done, cause_proof::SHRINK_WORK)?;
+        self.result = done.result;
+        Ok(())
     }
 
     fn plan_as_saved(&self) -> AnyPlan {
@@ -78,7 +102,7 @@ impl ShrunkPlan {
                 text.push_str(&format!("defect {}: {}\n", defect.id(), defect.doc().trim()));
             }
         }
-        if self.result.guilty_step().is_some() {
+        if self.result.has_tested_cause() {
             text.push_str(&format!("\n{}\n", cause::lines(&self.result).join("\n")));
         }
         if !self.result.timeline.is_empty() {

@@ -4,13 +4,19 @@
 //! formats them only after a violation. For a long run, it keeps the latest entries. From the time before those, it
 //! keeps only what may be the cause of a failure, such as steps and the starts and exits of processes.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use super::{ViolationRecord, effects::Effects};
 use crate::{
     event::{Body, Event, SimulatorEvent, is_client, readable},
     plan::{FactSpec, step::describe_step},
-    report::crash_loops::{CrashAnalysis, Edit, ProcessEvent},
+    report::{
+        crash_loops::{CrashAnalysis, Edit, ProcessEvent},
+        scope::mentions,
+    },
     system::System,
 };
 
@@ -179,8 +185,8 @@ impl<S: System> Timeline<S> {
         process_events.any(|event| event.is_exit() && event.node == fact.node)
     }
 
-    /// Formats the timeline of a failed run. It collapses crash loops, marks the first error and the last fault before
-    /// it, and ends with the violation.
+    /// Formats the timeline of a failed run. It leaves out unrelated objects, collapses crash loops, marks the first
+    /// error and the last fault before it, and ends with the violation.
     pub(super) fn lines(&self, record: &ViolationRecord, state: &S::State, effects: &Effects) -> Vec<String> {
         let mut entries: Vec<_> = self.older.iter().chain(&self.recent).collect();
         // A system may report an event late, such as a panic that a server survived.
@@ -188,6 +194,11 @@ impl<S: System> Timeline<S> {
         if S::NEEDS_SYSTEM_FILE {
             entries.retain(|(time_ns, _)| *time_ns <= record.time_ns);
         }
+        let unrelated = self.unrelated_objects(record, state);
+        entries.retain(|(_, entry)| {
+            let objects = entry.objects(state);
+            objects.is_empty() || objects.iter().any(|object| !unrelated.contains(object))
+        });
 
         let process_events: Vec<ProcessEvent> =
             entries.iter().enumerate().filter_map(|(position, (_, entry))| entry.to_process_event(position)).collect();
@@ -225,6 +236,15 @@ impl<S: System> Timeline<S> {
         shortened(&lines, TAIL_LINES)
     }
 
+    /// If the violation names some of the timeline's objects, such as regions, returns the others, except for those
+    /// that share an event with a named one.
+    fn unrelated_objects(&self, record: &ViolationRecord, state: &S::State) -> BTreeSet<String> {
+        let groups: Vec<_> = self.older.iter().chain(&self.recent).map(|(_, entry)| entry.objects(state)).collect();
+        let is_named = |object: &String| mentions(&record.violation.detail, object);
+        let related: BTreeSet<&String> = groups.iter().filter(|group| group.iter().any(is_named)).flatten().collect();
+        groups.iter().flatten().filter(|object| !related.is_empty() && !related.contains(object)).cloned().collect()
+    }
+
     /// Prefixes `text` with its time since the plan's steps began, and truncates the line after `chars_max` characters.
     fn format_line(&self, time_ns: u64, text: &str, chars_max: usize) -> String {
         let elapsed_ns = time_ns.saturating_sub(self.began_ns.unwrap_or_default());
@@ -259,6 +279,11 @@ impl<S: System> Entry<S> {
             Self::Event(event) => ProcessEvent::new(position, event),
             Self::Step(..) | Self::Gap => None,
         }
+    }
+
+    fn objects(&self, state: &S::State) -> Vec<String> {
+        let Self::Event(event @ Event { body: Body::Node(_), .. }) = self else { return Vec::new() };
+        S::subjects(event, state).into_iter().map(|subject| subject.name).collect()
     }
 
     /// Returns whether the entry is a step that injected a fault, and that fault had an effect.

@@ -126,7 +126,7 @@ impl ViolationScope {
 }
 
 /// Returns whether `text` contains `name` as a whole word, so that `region 12` does not mention `region 1`.
-pub(super) fn mentions(text: &str, name: &str) -> bool {
+pub(crate) fn mentions(text: &str, name: &str) -> bool {
     if name.is_empty() {
         return false;
     }

@@ -55,7 +55,7 @@ pub struct FileDamage {
     pub lines: Vec<String>,
 }
 
-/// The step that experiments showed to cause a failure.
+/// The step without which one rerun of a failure passes. Only a [`Proof`] rules out chance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuiltyStep {
     /// The zero-based index of the step in the original plan.
@@ -66,6 +66,21 @@ pub struct GuiltyStep {
     pub cause: Option<Cause>,
     /// The report lines that replace the guess.
     pub lines: Vec<String>,
+}
+
+/// The result of comparing fresh seeds with and without each step of a failing plan.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Proof {
+    /// Whether the failure needs its [`GuiltyStep`].
+    pub has_guilty_step: bool,
+    /// The report lines of the other steps that it needs.
+    pub other_steps: Vec<String>,
+    /// Whether those are steps of the cut plan.
+    pub is_about_cut: bool,
+    /// The report line with the numbers of seeds. It is empty if no step is confirmed.
+    pub counts: String,
+    /// The report line that says why a step is not confirmed. It may be empty.
+    pub remark: String,
 }
 
 impl FileDamage {

@@ -23,6 +23,7 @@ impl RunResult {
             state_file: None,
             confirmed_parts: Vec::new(),
             hints: Vec::new(),
+            proof: None,
             notes: SystemNotes::default(),
             verdict,
             triggers,

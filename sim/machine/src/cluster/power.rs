@@ -56,6 +56,12 @@ impl Cluster {
         Ok((unsynced + shared_unsynced, lost + shared_lost))
     }
 
+    /// Makes each later power loss drop all unsynced changes that its disk model allows.
+    #[doc(hidden)]
+    pub fn lose_all_unsynced_writes(&mut self) {
+        self.loses_all = true;
+    }
+
     /// Takes the files out of `directory` that need not be written again after a power loss. `operations` are those
     /// that led to the `loss`.
     pub(super) fn salvage(&mut self, loss: &Loss, operations: &[Timed], directory: &Path) -> io::Result<Salvaged> {

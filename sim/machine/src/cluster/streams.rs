@@ -58,7 +58,9 @@ impl Cluster {
 
     /// Returns how a power loss with this seed chooses the changes that survive, which depends on the kernel version.
     pub(super) fn loss_draw(&mut self, seed: Seed) -> Draw {
-        if self.memory.kernel().schedule.has_fix(Fix::SeparateStreams) {
+        if self.loses_all {
+            Draw::All
+        } else if self.memory.kernel().schedule.has_fix(Fix::SeparateStreams) {
             Draw::PerFile(seed)
         } else {
             Draw::Shared(seed)

@@ -29,7 +29,10 @@ pub fn futex(
     value3: u32,
 ) -> Result<u32> {
     match operation & !(FUTEX_PRIVATE_FLAG | FUTEX_CLOCK_REALTIME) {
-        FUTEX_WAIT => wait(task, word, value, FUTEX_BITSET_MATCH_ANY, waits::deadline_from_timeout(task, timeout)?),
+        FUTEX_WAIT => {
+            let until_ns = waits::deadline_from_timeout(task, timeout)?;
+            wait(task, word, value, FUTEX_BITSET_MATCH_ANY, until_ns)
+        }
         FUTEX_WAIT_BITSET => {
             // Unlike that of `FUTEX_WAIT`, this timeout is absolute.
             let is_wall_clock = operation & FUTEX_CLOCK_REALTIME != 0;

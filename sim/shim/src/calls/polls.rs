@@ -58,12 +58,13 @@ fn store_remaining_time<T: Plain>(task: &Task, until_ns: u64, timeout: Ptr<T>, f
 }
 
 /// Converts a timeout in milliseconds into a deadline in simulated nanoseconds. A negative timeout gives [`NEVER`].
-fn deadline_after_ms(task: &Task, timeout_ms: i32) -> u64 {
+fn deadline_after_ms(task: &mut Task, timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).map_or(NEVER, |ms| waits::deadline_after(task, ms * 1_000_000))
 }
 
 pub fn poll(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, timeout_ms: i32) -> Result {
-    wait_for_pollfds(task, pollfds, count, deadline_after_ms(task, timeout_ms), Ptr::NULL)
+    let until_ns = deadline_after_ms(task, timeout_ms);
+    wait_for_pollfds(task, pollfds, count, until_ns, Ptr::NULL)
 }
 
 /// Waits in simulated time until one of the descriptors is ready, with `mask` as the signal mask meanwhile. Writes the

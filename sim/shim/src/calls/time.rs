@@ -56,6 +56,7 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
     /// In the id of another task's CPU clock, the bit that selects a thread instead of a process.
     const CPUCLOCK_PERTHREAD_MASK: u32 = 4;
 
+    task.note_use_of_time();
     // Count this process's reads since the last system call of any thread.
     let calls = task.schedule().calls;
     let (calls_at_last_read, earlier_reads) = task.local.clock_reads;

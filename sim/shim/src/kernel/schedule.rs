@@ -113,6 +113,9 @@ pub struct Schedule {
     pub looping_thread: Option<u32>,
     /// Whether any program uses inotify. If so, every call wakes the threads that wait for a change.
     pub watches_files: bool,
+    /// Whether the main thread of any process has read a clock, slept or set a timeout.
+    #[doc(hidden)]
+    pub has_timed_main_thread: bool,
     /// The number of anonymous shared mappings created so far. It gives each one a unique [`Key::memory`].
     pub shared_memories: u64,
     /// The number of context switches, that is, of times that the turn passed to another thread.
@@ -187,6 +190,7 @@ impl Schedule {
             last_spin: 0,
             looping_thread: None,
             watches_files: false,
+            has_timed_main_thread: false,
             shared_memories: 0,
             switches: 0,
             idle_yields: 0,

@@ -322,6 +322,10 @@ impl Experiment<'_> {
             return self.diagnose_short_delays(plan, undelayed);
         }
         match self.diagnose_with_slow_clock(&longest, plan, undelayed) {
+            // A slow clock also stretches the periods of background threads, which makes any race between them rare.
+            Some(Cause::Timing) if RunNotes::from_result(&self.reruns.result(plan)).ignores_time => {
+                inconclusive("it needs long delays, but only background threads use a sleep, a timeout or a clock")
+            }
             Some(cause) => delayed(cause, delay),
             None => inconclusive("it needs long delays, and has no clear result when its timeouts are stretched"),
         }

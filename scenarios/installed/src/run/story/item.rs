@@ -52,7 +52,7 @@ pub struct Call {
     pub client: usize,
     pub began_ns: u64,
     /// The time at which the operation was acknowledged. `None` if it failed or its outcome is unknown.
-    succeeded_ns: Option<u64>,
+    pub succeeded_ns: Option<u64>,
 }
 
 impl Call {
@@ -70,13 +70,13 @@ struct Read {
 }
 
 /// A client's request from the run's saved events, paired with its response.
-struct PairedOperation<'j> {
-    call: Call,
-    request: &'j Operation,
+pub struct PairedOperation<'j> {
+    pub call: Call,
+    pub request: &'j Operation,
     /// The value that the operation returned, as JSON. `None` unless it succeeded.
-    result: Option<&'j str>,
+    pub result: Option<&'j str>,
     /// The sequence number of the response's event, or 0 unless the operation succeeded.
-    response_seq: u64,
+    pub response_seq: u64,
 }
 
 impl Item {
@@ -267,13 +267,13 @@ impl Item {
 }
 
 /// Converts a key's value from JSON to the plain text form in which the checker compares values.
-fn normalize(json: &str) -> String {
+pub fn normalize(json: &str) -> String {
     ledger::normalize_value(&facts::json_to_text(&json.parse().unwrap_or_default()))
 }
 
 /// Pairs each client request among the run's saved events with its response, if it succeeded. The operations are
 /// returned in the order in which they began.
-fn pair_operations(entries: &[JournalEntry]) -> Vec<PairedOperation<'_>> {
+pub fn pair_operations(entries: &[JournalEntry]) -> Vec<PairedOperation<'_>> {
     let mut operations = Vec::<PairedOperation<'_>>::new();
     // Maps the number of each operation that awaits its response to its index in `operations`.
     let mut pending = BTreeMap::new();

@@ -275,7 +275,11 @@ impl<'a> Experiments<'a, '_> {
             diagnosis.lines.extend(self.test_ext4(cut));
         }
         if is_shorter || !self.fails_alike(&failed) {
-            diagnosis.cut = Some(CutPlan { plan: self.original.erase_plan(cut.plan.clone()), result: failed });
+            diagnosis.cut = Some(CutPlan {
+                plan: self.original.erase_plan(cut.plan.clone()),
+                result: failed,
+                suspect: cut.suspects[0].0,
+            });
         }
         diagnosis
     }
@@ -388,7 +392,7 @@ impl<'a> Experiments<'a, '_> {
             format!("the run passes without {steps}")
         };
         if cut.has_other_faults() {
-            line += &format!("; it may also need its other faults ({})", Vec::from_iter(cut.other_faults()).join(", "));
+            line += &format!("; it has other faults ({})", Vec::from_iter(cut.other_faults()).join(", "));
         }
         let mut lines = vec![line];
         if !self.fails_alike(failed) {
@@ -405,10 +409,7 @@ impl<'a> Experiments<'a, '_> {
         for (fault, remark) in [(Some(index), simultaneous), (revealing, "  <- only reveals the damage")] {
             for timing in fault.into_iter().flat_map(|fault| self.faults.steps(fault)) {
                 if damage.is_none_or(|damage| damage.step != timing.position) {
-                    let millis = timing.at_ns / 1_000_000;
-                    let action = self.faults.resolved_action(timing.position).in_words();
-                    let number = timing.position + 1;
-                    lines.push(format!("{:>4}.{:03}s  step {number}: {action}{remark}", millis / 1000, millis % 1000));
+                    lines.push(self.faults.describe(timing) + remark);
                 }
             }
         }

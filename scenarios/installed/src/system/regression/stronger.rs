@@ -41,13 +41,30 @@ const REST: Nanos = Nanos::millis(200);
 const AIMED_WRITES: u64 = 4;
 
 /// The event of a rename, and its field with the new path.
-const RENAME: (&str, &str) = ("file-renamed", "to");
+pub(super) const RENAME: (&str, &str) = ("file-renamed", "to");
 
 /// The events after which a file is likely to have unsynced data.
 const DATA_EVENTS: [(&str, &str); 2] = [RENAME, ("file-written", "path")];
 
-/// Returns the variants of a plan whose run gave `result`, each with the number of steps in one of its rounds.
-pub fn variants(plan: &Plan<Installed>, result: &RunResult) -> Vec<(Plan<Installed>, usize)> {
+/// Returns the variants of a plan whose run gave `result`, each with the number of steps in one of its rounds
+/// if it has any.
+pub fn variants(plan: &Plan<Installed>, result: &RunResult) -> Vec<(Plan<Installed>, Option<usize>)> {
+    let mut variants: Vec<_> = with_rounds(plan, result).into_iter().map(|(plan, round)| (plan, Some(round))).collect();
+    let loses_power = plan.steps.iter().any(|step| step.action.step_kind() == StepKind::PowerLoss);
+    if loses_power && !plan.knobs.get(knobs::LOSE_ALL) {
+        // A bug that needs a torn write does not show then, so the other variants stay.
+        let losing_all = |(mut plan, round): (Plan<Installed>, _)| {
+            plan.knobs.set(knobs::LOSE_ALL, true);
+            (plan, round)
+        };
+        let first = [(plan.clone(), None)].into_iter().chain(variants.first().cloned());
+        variants.splice(..0, first.map(losing_all).collect::<Vec<_>>());
+    }
+    variants
+}
+
+/// Returns the variants that repeat some of the plan's steps, each with the number of steps in a round.
+fn with_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<(Plan<Installed>, usize)> {
     let faults = InjectedFaults::new(plan, result);
     let guilty = result.guilty_step();
     let suspect = guilty.and_then(|guilty| faults.index_of(guilty.step)).or(faults.suspects.first().copied());
@@ -185,32 +202,4 @@ fn last_certain_step(steps: &[Step<Action>]) -> u64 {
         }
     }
     certain.last().copied().unwrap_or(0)
-}
-
-/// Returns a variant in which the first of the `missed` steps that waits for a file operation, and its repeats, wait
-/// for a rename onto the same file. It comes with a description of that event.
-///
-/// A fix often replaces a removal or a rewrite with a rename. Without such a rename, the buggy code may simply not have
-/// run, so no other event can stand in. The same goes for log lines and functions.
-pub fn with_replaced_event(plan: &Plan<Installed>, missed: &BTreeSet<usize>) -> Option<(String, Plan<Installed>)> {
-    let awaited_file = |step: &Step<Action>| {
-        let When::On(on) = &step.when else { return None };
-        let path = on.fields.get("path").filter(|_| on.fact.starts_with("file-"))?;
-        Some((on.fact.clone(), path.clone()))
-    };
-    let awaited = missed.iter().find_map(|number| awaited_file(&plan.steps[number - 1]))?;
-    let (old_fact, path) = &awaited;
-
-    let (fact, field) = RENAME;
-    let mut plan = plan.clone();
-    for number in missed {
-        let step = &mut plan.steps[number - 1];
-        if awaited_file(step).as_ref() == Some(&awaited)
-            && let When::On(on) = &mut step.when
-        {
-            fact.clone_into(&mut on.fact);
-            on.fields = [(field.to_owned(), path.clone())].into();
-        }
-    }
-    Some((format!("`{fact}` instead of `{old_fact}` of the same file"), plan))
 }

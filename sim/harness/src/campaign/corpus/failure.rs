@@ -282,7 +282,10 @@ impl CorpusFailure {
         let is_cut_best =
             self.shrunk.is_none() && self.record.replay.is_none() && self.record.confirmed_cause.is_some();
         let path = if is_cut_best && cut.is_file() { cut } else { path };
-        Some(format!("{} replay {}", plan.system.command, called::word(&path)))
+        // With a later build, the plan's own seed may pass although its regression test fails.
+        let is_found_by_test = self.record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::Fails);
+        let option = if is_found_by_test { " --present" } else { "" };
+        Some(format!("{} replay {}{option}", plan.system.command, called::word(&path)))
     }
 
     /// Returns the `Reproduce:` line of a text report, or a note that no plan is readable.

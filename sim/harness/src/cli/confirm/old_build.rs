@@ -2,7 +2,6 @@
 
 use std::{path::Path, time::Instant};
 
-use super::RUNS_DEFAULT;
 use crate::{
     any::AnyPlan,
     campaign::save,
@@ -11,7 +10,10 @@ use crate::{
     experiment::Experiment,
     plan::measured::MeasuredTest,
     pool::{Pool, interrupt},
-    questions::{regression_plan::RegressionPlan, regression_test::measure},
+    questions::{
+        regression_plan::RegressionPlan,
+        regression_test::{measure, trial::FIX_SEEDS},
+    },
 };
 
 /// The build from before the fix.
@@ -62,8 +64,8 @@ impl OldBuild {
         let rerun = Experiment::for_report(&Pool { confirm_failures: true, ..pool }).one(own.with_seed(saved.seed))?;
         let failure = rerun.map(|rerun| rerun.done.result).filter(|result| own.is_reproduced_by(&result.verdict));
         let Some(failure) = failure else { return Ok(None) };
-        let measured = measure::measure(pool, &self.plan, &failure, Vec::new(), runs.unwrap_or(RUNS_DEFAULT))?;
-        Ok(measured.filter(|_| !interrupt::happened()))
+        let measured = measure::measure(pool, &self.plan, &failure, Vec::new(), runs.unwrap_or(FIX_SEEDS as usize))?;
+        Ok(measured.map(|measured| measured.test).filter(|_| !interrupt::happened()))
     }
 }
 

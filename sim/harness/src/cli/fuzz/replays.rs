@@ -12,12 +12,20 @@ use crate::{
     campaign::corpus::{
         failure::{CorpusFailure, Replay, ReplayResult},
         reader::Reader,
+        status::Overview,
     },
     cli::output::progress,
     experiment::{Experiment, Rerun},
     known,
     pool::{FinishedJob, interrupt},
-    questions::regression_plan::{RETRY_SEEDS, RegressionPlan},
+    questions::{
+        fix_confidence::RESOLVED_THRESHOLD,
+        regression_plan::RegressionPlan,
+        regression_test::{
+            RegressionTest,
+            trial::{self, Goal, Outcome, Trial},
+        },
+    },
     verdict::Class,
 };
 
@@ -100,8 +108,8 @@ struct ReplayProgress {
     result: Option<ReplayResult>,
     /// Why a run tested nothing, or why a plan could not run in this campaign. It is shown if `result` stays `None`.
     why_untested: Option<String>,
-    /// A plan to retry with other seeds, because a step that the failure needs had no effect in its run.
-    plan_to_retry: Option<RegressionPlan>,
+    /// Whether a step that the failure needs had no effect in a run, so that other seeds may do better.
+    has_missed_step: bool,
     /// If a run reproduced the failure, the parts of a `known` entry that its control runs confirmed.
     confirmed_parts: Option<Vec<String>>,
 }
@@ -117,7 +125,7 @@ impl Replayer<'_> {
     /// Replays each saved failure, updates its confirmed causes, and returns the results in the same order.
     ///
     /// A shrunk plan only barely fails, so it may miss the bug in another build. If it does not fail, the original plan
-    /// runs too. If neither tests anything because a required step had no effect, other seeds are tried.
+    /// runs too. If neither fails, the failure's regression test decides.
     fn replay_failures(&mut self, failures: &mut [CorpusFailure]) -> anyhow::Result<Vec<ReplayResult>> {
         let mut progress: Vec<ReplayProgress> = failures.iter().map(|_| ReplayProgress::default()).collect();
 
@@ -125,10 +133,7 @@ impl Replayer<'_> {
         self.run_jobs(&smallest_plans, ReplayResult::Fails, &mut progress)?;
         let original_plans = self.prepare_jobs(failures, ORIGINAL_OF_SHRUNK_PLAN, &mut progress);
         self.run_jobs(&original_plans, ReplayResult::OnlyOriginalFails, &mut progress)?;
-        for attempt in 0..RETRY_SEEDS {
-            let retries = retry_jobs(&progress, attempt);
-            self.run_jobs(&retries, ReplayResult::Fails, &mut progress)?;
-        }
+        self.run_regression_tests(failures, &mut progress)?;
 
         for (failure, progress) in failures.iter_mut().zip(&progress) {
             if let Some(confirmed) = &progress.confirmed_parts {
@@ -139,6 +144,64 @@ impl Replayer<'_> {
             }
         }
         Ok(progress.iter().map(|progress| progress.result.unwrap_or(ReplayResult::Unknown)).collect())
+    }
+
+    /// Runs the regression test of each failure whose own seeds passed or missed a step. To bound the cost, one pass is
+    /// enough for a failure that earlier campaigns have resolved.
+    fn run_regression_tests(
+        &mut self,
+        failures: &[CorpusFailure],
+        progress: &mut [ReplayProgress],
+    ) -> anyhow::Result<()> {
+        let campaign = self.campaign;
+        let classified = Overview::read(&campaign.corpus, &mut Reader::read_only())?.failures;
+        let is_resolved = |failure: &CorpusFailure| {
+            failure.record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::Gone)
+                && classified
+                    .iter()
+                    .any(|it| it.failure.dir == failure.dir && it.sightings.luck() <= RESOLVED_THRESHOLD)
+        };
+
+        let (mut indexes, mut trials) = (Vec::new(), Vec::new());
+        for (index, (failure, progress)) in failures.iter().zip(&*progress).enumerate() {
+            let needs_test = match progress.result {
+                Some(result) => result == ReplayResult::Gone && !is_resolved(failure),
+                None => progress.has_missed_step,
+            };
+            if let Some(plan) = failure.smallest_plan().filter(|_| needs_test)
+                && let Ok(regression) = campaign.source.adapt_saved_plan(&plan.regression_test())
+            {
+                let mut test = RegressionTest::new(plan, regression);
+                if progress.has_missed_step {
+                    test.follow_replaced_event(campaign.pool)?;
+                }
+                indexes.push(index);
+                trials.push(Trial::new(test, Goal::Regression));
+            }
+        }
+
+        let mut saved = Ok(());
+        let mut experiment = Experiment::for_report(&campaign.pool);
+        trial::run_all(&mut experiment, &mut trials, "of earlier failures", &mut |index, trial, mut done| {
+            let regression =
+                RegressionPlan { plan: trial.test.regression.with_seed(done.number), ..trial.test.regression.clone() };
+            self.used_files.extend(campaign.source.take_used_files(&regression.plan, &mut done.result));
+            let is_excused = trial.test.has_flaky_setup() && done.result.verdict.class == Class::Harness;
+            if saved.is_ok() && !is_excused {
+                saved = self.add_run(&regression, &done, ReplayResult::Fails, &mut progress[indexes[index]]);
+            }
+        })?;
+
+        for (trial, index) in trials.iter().zip(indexes) {
+            let is_accepted = trial.test.accepts_weak() && !trial.may_hide_failure();
+            let progress = &mut progress[index];
+            if progress.result == Some(ReplayResult::Gone) && trial.outcome() == Outcome::ProvesNothing && !is_accepted
+            {
+                progress.result = None;
+                progress.why_untested = Some("too few runs of its regression test count as a pass".to_owned());
+            }
+        }
+        saved
     }
 
     /// Returns a replay job for each failure that has not been reproduced yet, with its plan adapted to the current
@@ -176,28 +239,37 @@ impl Replayer<'_> {
         for mut done in self.run_plans(&plans)? {
             let ReplayJob { failure_index, regression } = &jobs[done.number as usize];
             regression.validate_pass(&mut done.result);
-            let verdict = &done.result.verdict;
-            let result = match verdict.class {
-                _ if regression.is_reproduced_by(verdict) => Some(if_reproduced),
-                Class::Pass => Some(ReplayResult::Gone),
-                Class::Unarmed => None,
-                _ => Some(ReplayResult::Unknown),
-            };
+            self.add_run(regression, &done, if_reproduced, &mut progress[*failure_index])?;
+        }
+        Ok(())
+    }
 
-            let progress = &mut progress[*failure_index];
-            progress.result = progress.result.max(result);
-            if result == Some(if_reproduced) {
-                progress.confirmed_parts = Some(done.result.confirmed_parts.clone());
-            }
-            if result.is_none() && progress.why_untested.is_none() {
-                progress.why_untested = Some(verdict.detail.clone());
-            }
-            if regression.missed_needed_step(&done.result) && progress.plan_to_retry.is_none() {
-                progress.plan_to_retry = Some(regression.clone());
-            }
-            if result == Some(ReplayResult::Unknown) {
-                self.save_if_violation(&regression.plan, &done)?;
-            }
+    /// Records a validated run of a saved failure's plan.
+    fn add_run(
+        &self,
+        regression: &RegressionPlan,
+        done: &FinishedJob,
+        if_reproduced: ReplayResult,
+        progress: &mut ReplayProgress,
+    ) -> anyhow::Result<()> {
+        let verdict = &done.result.verdict;
+        let result = match verdict.class {
+            _ if regression.is_reproduced_by(verdict) => Some(if_reproduced),
+            Class::Pass => Some(ReplayResult::Gone),
+            Class::Unarmed => None,
+            _ => Some(ReplayResult::Unknown),
+        };
+
+        progress.result = progress.result.max(result);
+        if result == Some(if_reproduced) {
+            progress.confirmed_parts = Some(done.result.confirmed_parts.clone());
+        }
+        if result.is_none() && progress.why_untested.is_none() {
+            progress.why_untested = Some(verdict.detail.clone());
+        }
+        progress.has_missed_step |= regression.missed_needed_step(&done.result);
+        if result == Some(ReplayResult::Unknown) {
+            self.save_if_violation(&regression.plan, done)?;
         }
         Ok(())
     }
@@ -238,20 +310,4 @@ impl Replayer<'_> {
         bar.finish_and_clear();
         Ok(finished)
     }
-}
-
-/// Returns a job with a fresh seed for each failure whose replays have tested nothing so far, because a required step
-/// had no effect. `attempt` selects the seed.
-fn retry_jobs(progress: &[ReplayProgress], attempt: usize) -> Vec<ReplayJob> {
-    let mut jobs = Vec::new();
-    for (failure_index, progress) in progress.iter().enumerate() {
-        if progress.result.is_none()
-            && let Some(regression) = &progress.plan_to_retry
-            && let Some(seed) = regression.other_seeds().nth(attempt)
-        {
-            let regression = RegressionPlan { plan: regression.with_seed(seed), ..regression.clone() };
-            jobs.push(ReplayJob { failure_index, regression });
-        }
-    }
-    jobs
 }

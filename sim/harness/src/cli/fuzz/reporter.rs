@@ -160,7 +160,7 @@ impl Reporter {
             let caveat =
                 if done.is_unconfirmed { "\n  not reproduced: the second run was killed or interrupted" } else { "" };
             let without_faults = blame::lines(done.blame.as_ref());
-            let cause = failure_text::confirmed_cause_lines(&done.result);
+            let cause = failure_text::tested_cause_lines(&done.result);
             let dir = saved.dir.display();
             self.print(&format!("{known}{headline} (seed {seed}){caveat}\n{cause}{without_faults}  saved in {dir}\n"));
         }

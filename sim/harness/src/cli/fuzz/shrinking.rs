@@ -20,8 +20,9 @@ use crate::{
         save,
     },
     cli::{input, shrink},
+    known,
     pool::{Pool, interrupt},
-    questions::{choices, regression_test::measure, shrinker::Shrinker, shrunk::ShrunkPlan},
+    questions::{choices, known_entry, regression_test::measure, shrinker::Shrinker, shrunk::ShrunkPlan},
     result::RunResult,
 };
 
@@ -73,13 +74,24 @@ fn store_result(
     let statistics = match result {
         Ok(shrunk) => {
             cause = choices::find(campaign.pool, &shrunk, campaign.source.setup(), &header.identity.known, deadline)?;
+            let mut suggested_cause = cause.as_ref().map(|needed| choices::suggest(&shrunk, needed));
+            let fingerprint = &failure.record.fingerprint;
+            if let (Some(parts), Some(original)) = (&suggested_cause, &failure.original)
+                && original.system.needs_system_file
+                && shrunk.is_done
+                && !parts.is_empty()
+                && !known::is_too_broad(fingerprint, parts)
+                && known_entry::accepts(&campaign.pool, original, fingerprint, parts)? != Some(true)
+            {
+                suggested_cause = None;
+            }
             Shrunk {
                 plan_steps: shrunk.plan.body.steps.len(),
                 attempts: shrunk.attempts,
                 is_done: shrunk.is_done,
                 spent_s: elapsed.as_secs_f64().ceil() as u64,
                 build,
-                suggested_cause: cause.as_ref().map(|needed| choices::suggest(&shrunk, needed)),
+                suggested_cause,
                 error: None,
             }
         }
@@ -189,6 +201,7 @@ fn shrink_failure(
                 shrunk
                     .diagnose(&Pool { deadline: Some(Instant::now() + budget), ..shrinker.pool }, Search::Thorough)?;
                 shrunk.measure(Pool { deadline: Some(Instant::now() + budget / 2), ..shrinker.pool }, unshrunk)?;
+                shrunk.prove_cause(&Pool { deadline: Some(Instant::now() + budget / 2), ..shrinker.pool })?;
                 write_shrunk_plan(campaign, &path, &shrunk)?;
                 shrink::write_page(&shrunk, &shrinker.pool, &path, budget)?;
             }

@@ -3,7 +3,7 @@
 //! On the recorded build, that seed fails, so the replay is a single run. If it does not, something has changed: a
 //! binary, a script, an image or a variable. This rule needs no list of those, and so cannot overlook one.
 
-use std::path::Path;
+use std::{collections::BTreeMap, io, path::Path};
 
 use serde_json::{Value, json};
 
@@ -12,13 +12,12 @@ use crate::{
     campaign::{exit_status::Assessment, failure_text, save},
     cli::output,
     exit,
-    experiment::stop_if,
+    experiment::Experiment,
     pool::{FinishedJob, Pool, interrupt},
-    questions::{
-        regression_plan::{RETRY_SEEDS, may_hide_failure},
-        regression_test::{RegressionTest, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, test_build},
+    questions::regression_test::{
+        RegressionTest, WEAK_TEST_REMEDY, fails_in_setup,
+        trial::{self, Goal, Outcome, Trial},
     },
-    result::RunResult,
     text::{counted, inline},
     verdict::Class,
     version,
@@ -27,47 +26,86 @@ use crate::{
 /// The directory for the plan and the report of a failure with another seed.
 const OUT_DIRECTORY: &str = "target/reenact/replay";
 
-/// Seeds that prove nothing are replaced, up to this many seeds for each pass that is needed.
-const SEEDS_PER_PASS_MAX: u64 = 4;
-
-/// Whether other seeds can say more than the validated `result` of the plan's own seed.
-pub fn needs_more_seeds(test: &RegressionTest, result: &RunResult) -> bool {
-    match result.verdict.class {
-        Class::Pass => true,
-        Class::Unarmed => !may_hide_failure(result) && test.regression.changed_settings.is_empty(),
-        _ => test.has_flaky_setup() && fails_in_setup(result),
-    }
+/// The test of a plan whose own seed did not fail.
+pub struct Pending {
+    /// The plan's position on the command line.
+    pub position: usize,
+    pub test: RegressionTest,
+    /// Whether the plan's own seed missed a step that the failure needs.
+    pub has_missed_step: bool,
 }
 
-/// Runs and reports the regression test of a plan whose own seed gave `own_run`. Returns its assessment, and its entry
-/// for `--json`.
-pub fn run(
+/// A regression test that has run.
+pub struct Tested {
+    trial: Trial,
+    runs: SeedRuns,
+    notes: String,
+}
+
+/// Runs the tests together, and returns them by their positions.
+pub fn run_all(args: &Args, pool: Pool, pending: Vec<Pending>) -> io::Result<BTreeMap<usize, Tested>> {
+    // Workers get the listing of a directory when they start.
+    let mut by_listing = BTreeMap::<_, Vec<Pending>>::new();
+    for entry in pending {
+        by_listing.entry(pool.with_directory_listing(&entry.test.regression.plan).extra_env).or_default().push(entry);
+    }
+
+    let mut tested = BTreeMap::new();
+    for (extra_env, group) in by_listing {
+        let pool = Pool { extra_env, keeps_disks: true, ..pool };
+        let (mut trials, mut reports) = (Vec::new(), Vec::new());
+        for Pending { position, mut test, has_missed_step } in group {
+            let note = if has_missed_step { test.follow_replaced_event(pool)? } else { None };
+            reports.push((position, SeedRuns::new(&test.regression, pool, args.json), note.unwrap_or_default()));
+            trials.push(Trial::new(test, Goal::Regression));
+        }
+        trial::run_all(
+            &mut Experiment::for_report(&pool),
+            &mut trials,
+            "with other seeds",
+            &mut |index, trial, done| {
+                let (_, runs, _) = &mut reports[index];
+                runs.regression.clone_from(&trial.test.regression);
+                if !(trial.test.has_flaky_setup() && fails_in_setup(&done.result)) {
+                    runs.add(done);
+                }
+            },
+        )?;
+        for (trial, (position, runs, notes)) in trials.into_iter().zip(reports) {
+            tested.insert(position, Tested { trial, runs, notes });
+        }
+    }
+    Ok(tested)
+}
+
+/// Reports the regression test of a plan whose own seed gave `own_run`. Returns its assessment, and its entry for
+/// `--json`.
+pub fn report(
     args: &Args,
     pool: Pool,
     replayed: &ReplayedRun<'_>,
-    mut test: RegressionTest,
+    Tested { trial, mut runs, mut notes }: Tested,
     mut own_run: FinishedJob,
 ) -> anyhow::Result<(Assessment, Value)> {
     let pool = pool.with_directory_listing(replayed.plan);
-    let mut notes = String::new();
-    if replayed.regression.missed_needed_step(&own_run.result) {
-        notes.extend(test.follow_replaced_event(pool)?);
+    let (test, passes) = (&trial.test, trial.passes());
+    if trial.setup_failures > 0 {
+        let seeds = counted(trial.setup_failures, "seed");
+        notes += &format!("not counted: {seeds} whose setup failed, as it did before\n");
     }
-    let mut runs = SeedRuns::new(&test.regression, pool, args.json);
-    let setup_failures = run_seeds(&test, pool, &mut runs)?;
-    if setup_failures > 0 {
-        notes += &format!("not counted: {} whose setup failed, as it did before\n", counted(setup_failures, "seed"));
-    }
-    let passes = runs.passes();
+    notes += &trial.aim_lines();
+    let is_weak = |status| status == exit::PASSED && trial.outcome() == Outcome::ProvesNothing;
+    let status_for = |status| if is_weak(status) && !test.accepts_weak() { exit::VOID } else { status };
 
     // The report of the plan's own run would mislead if the other seeds have another outcome.
     let has_own_pass = own_run.result.verdict.class == Class::Pass;
-    let is_typical = runs.first_failure().is_none() && has_own_pass == (runs.assess().status == exit::PASSED);
+    let has_passed = status_for(runs.assess().status) == exit::PASSED;
+    let is_typical = runs.first_failure().is_none() && has_own_pass == has_passed;
     if is_typical {
         report_run(args, pool, replayed, &mut own_run)?;
     } else if !args.json {
         let file = inline(&replayed.file.to_string_lossy()).to_string();
-        let title = if runs.assess().status == exit::PASSED { format!("pass: {file}") } else { format!("{file}:") };
+        let title = if has_passed { format!("pass: {file}") } else { format!("{file}:") };
         output::print(&format!("{title}\n{}", replayed.regression.difference_lines()));
     }
     if passes == 0 || !fails_in_setup(&own_run.result) {
@@ -76,13 +114,15 @@ pub fn run(
         runs.add(own_run);
     }
 
-    let assessment = runs.assess();
-    let is_weak = assessment.status == exit::PASSED && (test.rate().is_none() || passes < test.passes_needed());
+    let mut assessment = runs.assess();
+    let is_weak = is_weak(assessment.status);
+    assessment.status = status_for(assessment.status);
     if is_weak && !interrupt::happened() {
-        notes += &weakness_line(&test, passes);
+        notes += &weakness_line(test, passes);
     }
     let mut entry = json_entry(replayed.file, None, runs.take_json(), &assessment);
     entry["too_weak"] = json!(is_weak);
+    entry["outcome"] = json!(trial.outcome());
     if let Some(done) = runs.first_failure() {
         let plan = test.regression.with_seed(done.number);
         match save::save_failure(Path::new(OUT_DIRECTORY), &plan, done, &version::build_id()) {
@@ -99,40 +139,21 @@ pub fn run(
     Ok((assessment, entry))
 }
 
-/// Adds runs until one fails, or enough have passed. Returns the number of runs that it left out because their setup
-/// failed.
-fn run_seeds(test: &RegressionTest, pool: Pool, runs: &mut SeedRuns<'_>) -> std::io::Result<u64> {
-    let needed = test.passes_needed();
-    let seeds = test.likeliest_seeds(needed.saturating_mul(SEEDS_PER_PASS_MAX));
-    let futile_after = if test.rate().is_some() { needed.max(RETRY_SEEDS as u64) } else { RETRY_SEEDS as u64 };
-    let mut finished = 0;
-    let mut setup_failures = 0;
-    test_build(&test.regression, pool, &seeds, "with other seeds", &mut |mut done| {
-        finished += 1;
-        test.regression.validate_pass(&mut done.result);
-        if test.has_flaky_setup() && fails_in_setup(&done.result) {
-            setup_failures += 1;
-        } else {
-            runs.add(done);
-        }
-        let is_futile = runs.passes() == 0 && finished >= futile_after;
-        stop_if(runs.first_failure().is_some() || runs.passes() >= needed || is_futile)
-    })?;
-    Ok(setup_failures)
-}
-
 /// Returns the line that says why this many `passes` do not rule out the bug, with the remedy.
 fn weakness_line(test: &RegressionTest, passes: u64) -> String {
-    let needed = test.passes_needed();
-    match test.rate() {
-        None => "the plan may be too weak, because it has no failure rate or was edited; `shrink` it on a build that \
-                 has the bug\n"
-            .to_owned(),
-        Some(rate) if needed > SEEDS_MAX => format!(
-            "the plan is too weak for the limit of {SEEDS_MAX} seeds, because only {} of {} failed with the bug; \
-             {WEAK_TEST_REMEDY}\n",
-            rate.failures, rate.seeds
-        ),
-        Some(_) => format!("the plan is too weak, with {passes} of the {needed} passes it needs; {WEAK_TEST_REMEDY}\n"),
+    let Some(rate) = test.rate() else {
+        return "the plan may be too weak, because it has no failure rate or was edited; `shrink` it on a build that \
+                has the bug\n"
+            .to_owned();
+    };
+    if passes >= test.passes_needed() {
+        return "the test proves nothing, because a run at another event timed out; raise --run-timeout\n".to_owned();
     }
+    let (passes, seeds) = (counted(passes, "seed"), rate.seeds);
+    let key = if test.accepts_weak() { "" } else { ", or set `accept-weak = true` in it" };
+    format!(
+        "the plan is too weak: it passes with {passes}, but only {} of {seeds} failed with the bug; \
+         {WEAK_TEST_REMEDY}{key}\n",
+        rate.failures
+    )
 }

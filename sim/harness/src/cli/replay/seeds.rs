@@ -30,8 +30,9 @@ use crate::{
 };
 
 /// The runs of one saved plan with different seeds, from which `replay` derives that plan's exit status.
-pub struct SeedRuns<'a> {
-    regression: &'a RegressionPlan,
+pub struct SeedRuns {
+    /// The plan of the next run, and of the failure that the report shows.
+    pub regression: RegressionPlan,
     pool: Pool,
     totals: Totals,
     /// The seeds that ran so far.
@@ -79,11 +80,11 @@ impl RunGroup {
     }
 }
 
-impl<'a> SeedRuns<'a> {
+impl SeedRuns {
     /// Starts an empty set of runs for a saved plan. With `keeps_json`, it stores each run for [`Self::take_json`].
-    pub fn new(regression: &'a RegressionPlan, pool: Pool, keeps_json: bool) -> Self {
+    pub fn new(regression: &RegressionPlan, pool: Pool, keeps_json: bool) -> Self {
         Self {
-            regression,
+            regression: regression.clone(),
             pool,
             totals: Totals::default(),
             seeds: BTreeSet::new(),
@@ -125,11 +126,6 @@ impl<'a> SeedRuns<'a> {
         Ok(!seeds.is_empty())
     }
 
-    /// Returns the number of passes that count.
-    pub fn passes(&self) -> u64 {
-        self.totals.count(Class::Pass)
-    }
-
     /// Returns the failing run with the lowest seed. Known failures do not count.
     pub fn first_failure(&self) -> Option<&FinishedJob> {
         self.failed.first.as_ref()
@@ -148,7 +144,7 @@ impl<'a> SeedRuns<'a> {
         total: u64,
         should_stop: &dyn Fn(&Self) -> bool,
     ) -> std::io::Result<()> {
-        let regression = self.regression;
+        let regression = self.regression.clone();
         let mut experiment = Experiment::for_report(&self.pool);
         let bar = progress::bar(total);
         let mut add = |mut done: FinishedJob| {

@@ -17,7 +17,7 @@ use crate::{
     campaign::save,
     cli::output::progress,
     pool::{FinishedJob, Pool, worker::Job},
-    questions::{blame, diagnosis, explanation, round},
+    questions::{blame, cause_proof, diagnosis, explanation, round},
     report::RunHistory,
     result::{RunResult, cause::Cause},
     version,
@@ -108,6 +108,9 @@ pub(super) fn examine(
         }
         let search = if *tested == 1 && groups.len() < FAILURES_IN_FULL { Search::Thorough } else { Search::Guess };
         diagnosis::diagnose(pool, plan, done, search)?;
+        if done.result.guilty_step().is_some() && groups.len() < FAILURES_IN_FULL {
+            cause_proof::prove(pool, plan, done, cause_proof::SEARCH_WORK)?;
+        }
         groups.insert(GroupKey::from_result(&done.result));
         if done.blame.is_some() || done.result.story.is_some() {
             *files = save::save_failure(&args.out, plan, done, &build);

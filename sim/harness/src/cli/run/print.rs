@@ -234,7 +234,7 @@ fn print_failure(jobs: &Jobs<'_>, group: &[&FailedRun], in_full: bool) {
     } else if class.is_violation() {
         let outcome = failure_text::outcome_label(class, &result.verdict.check);
         format!("{outcome}: {}\n", text::inline(&result.verdict.fingerprint))
-            + &failure_text::confirmed_cause_lines(result)
+            + &failure_text::tested_cause_lines(result)
     } else {
         format!(
             "{}: seed {}\n{}",

@@ -8,10 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{MISS_CHANCE, SEEDS_MAX, WEAK_TEST_REMEDY, fails_in_setup, run_seeds};
+use super::{MISS_CHANCE, SEEDS_GRANTED, WEAK_TEST_REMEDY, WORK_MAX, fails_in_setup, run_seeds};
 use crate::{
     any::{AnyPlan, StrongerPlan},
-    experiment::{Answer, Experiment, Why, stop_if},
+    experiment::{Answer, Experiment, Why, stop_if, work},
     notices,
     plan::{Needs, Recorded, measured::MeasuredTest},
     pool::{FinishedJob, Pool, interrupt},
@@ -27,12 +27,16 @@ use crate::{
 /// A measurement ends after this many failures. More would save a regression replay only a seed or two.
 const FAILURES_WANTED: usize = 10;
 
-/// A measurement ends after this many seeds. A test that needs more is too weak for [`SEEDS_MAX`] anyway.
+/// A measurement ends after this many seeds. Saved plans rely on the number, because later seeds count as fresh.
 pub const MEASURED_SEEDS_MAX: usize = 150;
 
 /// The comparison gives this many seeds at a time to the variant that looks best, for at most `TURNS_MAX` turns.
 const SEEDS_PER_TURN: usize = 2;
 const TURNS_MAX: usize = 24;
+
+/// Then it has as many longer turns, until it has done this much [work](crate::experiment::work).
+const SEEDS_PER_LONG_TURN: usize = 8;
+const LONG_TURNS_WORK_MAX: Duration = Duration::from_secs(15);
 
 /// A variant wins at once if its [`Candidate::score`] reaches this, as after 4 failures of 4, or 5 of 6.
 const WINNING_SCORE: f64 = 0.8;
@@ -40,22 +44,22 @@ const WINNING_SCORE: f64 = 0.8;
 /// The wall-clock time that a run gets at least, if the deadline allows. A run that takes too long does not count.
 const RUN_TIMEOUT_MIN: Duration = Duration::from_secs(40);
 
-/// Whether commands measure this plan. The runs of a system without a system file are cheap, and its plans state their
-/// triggers, so it has no need.
-pub fn applies_to(plan: &AnyPlan) -> bool {
-    plan.system.needs_system_file && !explanation::skips_experiments()
+/// A measured regression test, and the number of seeds that a replay can afford for it.
+pub struct Measurement {
+    pub test: MeasuredTest,
+    affordable_seeds: u64,
 }
 
 /// Returns the candidates that come from the `plan` with which shrinking starts, and from the `uncut` plan behind it.
 /// Shrinking removes whatever one seed does not need, but those steps and knobs often make other seeds fail.
 pub fn unshrunk_variants(plan: &AnyPlan, failure: &RunResult, uncut: Option<&AnyPlan>) -> Vec<StrongerPlan> {
-    if !applies_to(plan) {
+    if explanation::skips_experiments() {
         return Vec::new();
     }
     let fails_alike =
         |uncut: &&AnyPlan| uncut.recorded.as_ref().is_some_and(|it| it.matches_fingerprint(&failure.verdict));
     let mut variants = plan.system.backend.stronger_plans(plan, failure);
-    variants.truncate(1);
+    variants.truncate(variants.iter().position(|variant| variant.round.is_some()).map_or(1, |first| first + 1));
     for plan in uncut.filter(fails_alike).into_iter().chain([plan]) {
         variants.push(StrongerPlan { plan: plan.clone(), round: None });
     }
@@ -70,13 +74,23 @@ pub fn measure(
     failure: &RunResult,
     unshrunk: Vec<StrongerPlan>,
     seeds_max: usize,
-) -> io::Result<Option<MeasuredTest>> {
+) -> io::Result<Option<Measurement>> {
     // One very slow seed must not take all the time.
     let run_timeout = pool.deadline.map_or(pool.run_timeout, |end| {
         (end.saturating_duration_since(Instant::now()) / 6).max(RUN_TIMEOUT_MIN).min(pool.run_timeout)
     });
-    let pool = Pool { run_timeout, ..pool };
-    let experiment = &mut Experiment::new(&pool);
+    measure_with(&mut Experiment::new(&Pool { run_timeout, ..pool }), pool.deadline, plan, failure, unshrunk, seeds_max)
+}
+
+/// Implements [`measure`] with a given `experiment`.
+pub fn measure_with(
+    experiment: &mut Experiment<'_>,
+    deadline: Option<Instant>,
+    plan: &AnyPlan,
+    failure: &RunResult,
+    unshrunk: Vec<StrongerPlan>,
+    seeds_max: usize,
+) -> io::Result<Option<Measurement>> {
     let itself = StrongerPlan { plan: plan.clone(), round: None };
     // The time may not suffice for all variants, so each kind gets an early turn.
     let mut stronger = plan.system.backend.stronger_plans(plan, failure).into_iter();
@@ -94,19 +108,19 @@ pub fn measure(
     }
 
     // The measurement gets two thirds of the time, because an uncertain rate makes every later replay longer.
-    let deadline = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) * 2 / 3);
+    experiment.set_deadline(deadline.map(|end| end - end.saturating_duration_since(Instant::now()) * 2 / 3));
     let mut seeds = candidates[0].regression.other_seeds().skip(MEASURED_SEEDS_MAX);
-    let mut winner = compare(experiment, Pool { deadline, ..pool }, &mut candidates, &mut seeds)?;
+    let mut winner = compare(experiment, &mut candidates, &mut seeds)?;
     // A test that has never failed is hardly worth measuring, so the comparison may take another third.
     if candidates[winner].test.failed.is_empty() {
-        let deadline = pool.deadline.map(|end| end - end.saturating_duration_since(Instant::now()) / 2);
-        winner = compare(experiment, Pool { deadline, ..pool }, &mut candidates, &mut seeds)?;
+        experiment.set_deadline(deadline.map(|end| end - end.saturating_duration_since(Instant::now()) / 2));
+        winner = compare(experiment, &mut candidates, &mut seeds)?;
     }
 
     let mut chosen = Candidate::new(candidates[winner].variant.clone(), plan, failure);
     chosen.test.needs.clone_from(&candidates[winner].test.needs);
     let seeds: Vec<u64> = chosen.regression.other_seeds().take(seeds_max.min(MEASURED_SEEDS_MAX)).collect();
-    experiment.set_deadline(pool.deadline);
+    experiment.set_deadline(deadline);
     chosen.run(experiment, &seeds, "measuring the failure rate")?;
     if winner > 0 && chosen.is_usable(&candidates[0]) {
         chosen.test.stronger = Some(chosen.variant.plan.knobs_and_steps());
@@ -127,15 +141,19 @@ pub fn measure(
     }
     if chosen.test.stronger.is_none() {
         chosen.narrow_needs(plan, failure);
+    } else if chosen.test.round.is_none() && chosen.variant.plan.body.steps.len() > plan.body.steps.len() {
+        chosen.drop_unreliable_needs();
     }
     chosen.test.setup_fails |= candidates.iter().any(|candidate| candidate.test.setup_fails);
     let has_runs = chosen.test.seeds > 0 || chosen.unknown_runs > experiment.host_failures();
-    Ok(has_runs.then_some(chosen.test))
+    let runs = u128::from(chosen.test.seeds + chosen.unknown_runs);
+    let affordable_seeds = (WORK_MAX.as_micros() * runs / chosen.work.as_micros().max(1)) as u64;
+    Ok(has_runs.then_some(Measurement { test: chosen.test, affordable_seeds: affordable_seeds.max(SEEDS_GRANTED) }))
 }
 
 /// Returns the line that tells the user how reliable the regression test is.
-pub fn summary_line(test: Option<&MeasuredTest>) -> String {
-    let Some(test) = test else {
+pub fn summary_line(measurement: Option<&Measurement>) -> String {
+    let Some(Measurement { test, affordable_seeds }) = measurement else {
         let remedy =
             if interrupt::happened() { "shrink again before you fix the bug" } else { "--budget gives more time" };
         return format!("no time was left to measure the failure rate; {remedy}\n");
@@ -143,15 +161,17 @@ pub fn summary_line(test: Option<&MeasuredTest>) -> String {
     let subject = if test.stronger.is_some() { "a stronger variant of the plan" } else { "the plan" };
     let rate = format!("{subject} fails with {} of {}", test.failed.len(), counted(test.seeds, "other seed"));
     match Sightings::from(test).passes_needed(MISS_CHANCE) {
-        needed @ ..=SEEDS_MAX => format!("{rate}, so a regression test needs {needed}\n"),
-        _ => format!("{rate}, which is too weak for a regression test; {WEAK_TEST_REMEDY}\n"),
+        needed if needed <= *affordable_seeds => format!("{rate}, so a regression test needs {needed}\n"),
+        _ => format!(
+            "{rate}, which is too weak for a regression test; {WEAK_TEST_REMEDY}, or set `accept-weak = true` in the \
+             plan\n"
+        ),
     }
 }
 
 /// Returns the index of the candidate that fails most often. The first one is the plan itself, and wins a tie.
 fn compare(
     experiment: &mut Experiment<'_>,
-    pool: Pool,
     candidates: &mut [Candidate<'_>],
     seeds: &mut impl Iterator<Item = u64>,
 ) -> io::Result<usize> {
@@ -161,14 +181,15 @@ fn compare(
         });
         eligible.min_by(|(_, one), (_, other)| other.score().total_cmp(&one.score())).map_or(0, |(index, _)| index)
     };
-    experiment.set_deadline(pool.deadline);
-    for _ in 0..TURNS_MAX {
+    for turn in 0..2 * TURNS_MAX {
         let index = best(candidates, 0);
-        if candidates.len() == 1 || pool.is_over() || candidates[index].is_decisive() {
+        let work: Duration = candidates.iter().map(|candidate| candidate.work).sum();
+        let is_spent = experiment.is_out_of_time() || (turn >= TURNS_MAX && work >= LONG_TURNS_WORK_MAX);
+        if candidates.len() == 1 || is_spent || candidates[index].is_decisive() {
             break;
         }
-        let turn: Vec<u64> = seeds.by_ref().take(SEEDS_PER_TURN).collect();
-        candidates[index].run(experiment, &turn, "comparing regression tests")?;
+        let count = if turn < TURNS_MAX { SEEDS_PER_TURN } else { SEEDS_PER_LONG_TURN };
+        candidates[index].run(experiment, &Vec::from_iter(seeds.by_ref().take(count)), "comparing regression tests")?;
     }
     Ok(best(candidates, 1))
 }
@@ -186,6 +207,9 @@ struct Candidate<'a> {
     unknown_runs: u64,
     /// The other checkers that reported a violation.
     other_checks: BTreeSet<String>,
+    /// The numbers of the steps that had no effect, for each run.
+    idle_steps: Vec<BTreeSet<usize>>,
+    work: Duration,
 }
 
 impl<'a> Candidate<'a> {
@@ -205,6 +229,8 @@ impl<'a> Candidate<'a> {
             may_hide: false,
             unknown_runs: 0,
             other_checks: BTreeSet::new(),
+            idle_steps: Vec::new(),
+            work: Duration::ZERO,
         }
     }
 
@@ -240,6 +266,8 @@ impl<'a> Candidate<'a> {
     }
 
     fn add(&mut self, FinishedJob { number: seed, mut result, .. }: FinishedJob) {
+        self.work += work::estimate(self.variant.plan.system, &result);
+        self.idle_steps.push(result.stats.idle_steps.iter().map(|idle| idle.step).collect());
         self.test.setup_fails |= fails_in_setup(&result);
         if self.regression.is_reproduced_by(&result.verdict) && result.confirmed_parts == self.failure.confirmed_parts {
             self.test.failed.insert(seed);
@@ -252,6 +280,18 @@ impl<'a> Candidate<'a> {
         self.may_hide |= may_hide_failure(&result);
         if is_other_violation {
             self.other_checks.insert(result.verdict.check);
+        }
+    }
+
+    /// Drops the needed steps that miss most often, until half of the runs had all others. A few failures of a long
+    /// plan share many steps by chance, and hardly any pass would count.
+    fn drop_unreliable_needs(&mut self) {
+        let needs = &mut self.test.needs;
+        let misses = |step: &usize| self.idle_steps.iter().filter(|idle| idle.contains(step)).count();
+        while 2 * self.idle_steps.iter().filter(|idle| idle.is_disjoint(needs)).count() < self.idle_steps.len()
+            && let Some(step) = needs.iter().copied().max_by_key(misses)
+        {
+            needs.remove(&step);
         }
     }
 

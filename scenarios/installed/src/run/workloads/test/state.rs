@@ -288,7 +288,8 @@ impl TestRun {
         // New failures come first, so that a known one cannot hide them.
         failures.sort_by_cached_key(|failure| {
             let fingerprint = failure.fingerprint();
-            (may_accept(known, &fingerprint), self.secrets.hide(&fingerprint) != config.rerun.failure)
+            let masked = self.secrets.hide(&fingerprint);
+            (may_accept(known, &fingerprint) || may_accept(known, &masked), masked != config.rerun.failure)
         });
         self.remove_known_failures(&mut failures, known);
         self.remove_timing_assumptions(&mut failures, config);
@@ -359,7 +360,9 @@ impl TestRun {
         if has_passed_case && !report.is_cut_short {
             // An entry that names a cause matches only some runs, and only the harness knows which. So its failures
             // stay in the list.
-            let tolerated = failures.extract_if(.., |failure| always_accepts(known, &failure.fingerprint()));
+            // An exact entry has the fingerprint as reports show it.
+            let is_known = |name: &str| always_accepts(known, name) || always_accepts(known, &self.secrets.hide(name));
+            let tolerated = failures.extract_if(.., |failure| is_known(&failure.fingerprint()));
             self.tolerated_fingerprints = tolerated.map(|failure| failure.fingerprint()).collect();
         }
     }

@@ -1,0 +1,15 @@
+//! Estimates the cost of a run from its trace, so that a limit on work gives the same answer on every host.
+
+use std::time::Duration;
+
+use crate::{any::AnySystem, result::RunResult};
+
+/// The usual CPU time of the start of a run, and of each trace step: for unmodified programs, and for Rust systems.
+const PROGRAM_COSTS: (Duration, Duration) = (Duration::from_millis(30), Duration::from_micros(20));
+const RUST_COSTS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_micros(3));
+
+/// Returns the CPU time that the run would take on a typical host.
+pub fn estimate(system: &AnySystem, result: &RunResult) -> Duration {
+    let (start, step) = if system.needs_system_file { PROGRAM_COSTS } else { RUST_COSTS };
+    start + step * u32::try_from(result.stats.steps).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,201 @@
+//! Tries the faults of a regression test at the other events that they match on the build under test.
+//!
+//! Suppose that a plan kills a server at its third write. After an edit that adds a write, every seed misses the bug in
+//! the same way. So each step that waits for an event also waits for the earlier and later ones, nearest first. The
+//! first event that does not occur gives their number.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::RegressionTest;
+use crate::{
+    any::Aim,
+    evidence::Row,
+    experiment::work,
+    known,
+    pool::is_ended_by_host,
+    questions::regression_plan::RegressionPlan,
+    result::RunResult,
+    text::{counted, inline},
+};
+
+/// A step tries at most this many events on each side of its own.
+const DISTANCE_MAX: u64 = 32;
+
+/// A plan with more steps that wait for events was not shrunk, and its steps are too many to try.
+const AIMED_STEPS_MAX: usize = 6;
+
+/// The [work](crate::experiment::work) after which no further event is tried, once [`RUNS_GRANTED`] runs are over.
+const WORK_MAX: Duration = Duration::from_secs(10);
+const RUNS_GRANTED: u64 = 4;
+
+/// The other places at which a regression test looks for its bug, and the results so far.
+pub struct Aims {
+    series: Vec<Series>,
+    /// The seeds with which each event is tried.
+    seeds: Vec<u64>,
+    finished: u64,
+    work: Duration,
+    has_lost_run: bool,
+    /// The fingerprints of the violations that are not the recorded one.
+    other_failures: BTreeSet<String>,
+}
+
+/// A variant of the test, in which one step may wait for each of its matching events in turn.
+struct Series {
+    test: RegressionPlan,
+    /// The positions of that step and its repetitions. Without any, the variant is only run as it is.
+    positions: Vec<usize>,
+    /// The `nth` that the step has in the variant.
+    own: u64,
+    /// Whether the variant is the test itself, whose own event has been tried.
+    is_original: bool,
+    /// Whether the first seed is not enough.
+    needs_all_seeds: bool,
+    /// The first `nth` that did not occur.
+    end: Option<u64>,
+    tried: BTreeSet<u64>,
+}
+
+/// One run of a [`Series`].
+#[derive(Clone, Copy)]
+pub struct AimedRun {
+    series: usize,
+    nth: u64,
+    pub seed: u64,
+}
+
+impl Aims {
+    /// Lists the aims of a test. With the `passed` seeds, its steps are known to take effect.
+    pub fn new(test: &RegressionTest, passed: &[u64]) -> Self {
+        let regression = &test.regression;
+        let plan = &regression.plan;
+        let needed = regression.failure.iter().flat_map(|(_, needs)| &needs.steps).map(|number| number - 1);
+        let mut aimed: Vec<usize> = needed.filter(|at| plan.system.typed.awaited_count(plan, *at).is_some()).collect();
+        if aimed.len() > AIMED_STEPS_MAX {
+            aimed.clear();
+        }
+
+        let mut series = Vec::new();
+        for position in aimed {
+            let is_original = true;
+            series.push(Series::new(regression, Aim { plan: plan.clone(), position: Some(position) }, is_original));
+        }
+        let outdated = test.outdated.clone().map(|plan| Aim { plan, position: None });
+        for aim in plan.system.backend.other_aims(plan, &test.replaced_steps).into_iter().chain(outdated) {
+            let is_original = false;
+            series.push(Series::new(regression, aim, is_original));
+        }
+
+        // If every seed failed, then the event alone decides. Without a rate, only a whole variant gets more seeds.
+        for series in &mut series {
+            series.needs_all_seeds = test.rate().map_or(series.positions.is_empty(), |rate| rate.failures < rate.seeds);
+        }
+        let seeds = passed.iter().copied().chain([plan.seed]).take(test.passes_needed() as usize).collect();
+        Self { series, seeds, finished: 0, work: Duration::ZERO, has_lost_run: false, other_failures: BTreeSet::new() }
+    }
+
+    /// Returns all runs that may be needed: each event with the first seed, nearest first, then with the next seed.
+    pub fn runs(&self) -> Vec<AimedRun> {
+        let mut events = Vec::new();
+        for distance in 0..=DISTANCE_MAX {
+            for (index, series) in self.series.iter().enumerate() {
+                events.extend(series.events_at(distance).into_iter().map(|nth| (index, nth)));
+            }
+        }
+        let with_seed = |seed| events.iter().map(move |&(series, nth)| AimedRun { series, nth, seed });
+        self.seeds.iter().copied().flat_map(with_seed).collect()
+    }
+
+    pub fn wants(&self, run: AimedRun) -> bool {
+        let is_affordable = self.finished < RUNS_GRANTED || self.work < WORK_MAX;
+        let series = &self.series[run.series];
+        is_affordable
+            && (series.needs_all_seeds || run.seed == self.seeds[0])
+            && series.end.is_none_or(|end| run.nth < end)
+    }
+
+    /// Returns the test for a run, without its seed.
+    pub fn test(&self, run: AimedRun) -> RegressionPlan {
+        let Series { test, positions, .. } = &self.series[run.series];
+        let plan = test.plan.system.typed.with_awaited_count(&test.plan, positions, run.nth);
+        RegressionPlan { plan, ..test.clone() }
+    }
+
+    /// Records a run, and returns whether it has the recorded failure. Numbers may differ, as in the name of a case.
+    pub fn add(&mut self, run: AimedRun, result: &RunResult) -> bool {
+        let series = &mut self.series[run.series];
+        let RegressionPlan { plan, failure, .. } = &series.test;
+        let verdict = &result.verdict;
+        self.finished += 1;
+        self.work += work::estimate(plan.system, result);
+        self.has_lost_run |= is_ended_by_host(verdict);
+
+        if verdict.class.is_violation() && !known::accepts(&plan.body.known_failures, plan, result) {
+            let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
+            let recorded = failure.as_ref().map(|(failure, _)| without_digits(&failure.verdict.fingerprint));
+            if series.test.is_reproduced_by(verdict) || recorded == Some(without_digits(&verdict.fingerprint)) {
+                return true;
+            }
+            self.other_failures.insert(verdict.fingerprint.clone());
+        }
+
+        let is_idle = |position: &usize| {
+            result.evidence.count(&Row::Needless(position + 1)) > 0
+                || result.stats.idle_steps.iter().any(|idle| idle.step == position + 1)
+        };
+        let is_missed = !series.positions.is_empty() && series.positions.iter().all(is_idle);
+        if !is_missed {
+            series.tried.insert(run.nth);
+        } else if run.seed == self.seeds[0] && (run.nth > series.own || !series.is_original) {
+            series.end = Some(run.nth);
+        }
+        false
+    }
+
+    /// Whether the host ended a run, which might have failed.
+    pub fn has_lost_run(&self) -> bool {
+        self.has_lost_run
+    }
+
+    /// Returns a line about the events that were tried, and one for each other failure.
+    pub fn lines(&self) -> String {
+        let aimed = || self.series.iter().filter(|series| !series.positions.is_empty());
+        let count = aimed().map(|series| series.tried.len() as u64).sum();
+        let mut text = String::new();
+        if count > 0 {
+            let events = counted(count, "other matching event");
+            let rest = if aimed().all(Series::is_complete) { "there are no more" } else { "there may be more" };
+            text += &format!("the steps were also tried at {events}; {rest}\n");
+        }
+        for fingerprint in &self.other_failures {
+            text += &format!("a variant of the test has another failure; search for it: {}\n", inline(fingerprint));
+        }
+        text
+    }
+}
+
+impl Series {
+    fn new(original: &RegressionPlan, Aim { plan, position }: Aim, is_original: bool) -> Self {
+        let step_count = plan.body.steps.len();
+        let round = original.failure.as_ref().and_then(|(_, needs)| needs.round).unwrap_or(step_count);
+        let positions = position.into_iter().flat_map(|first| (first..step_count).step_by(round)).collect();
+        let own = position.and_then(|position| plan.system.typed.awaited_count(&plan, position)).unwrap_or(1);
+        let test = RegressionPlan { plan: original.plan.with_body_of(plan), ..original.clone() };
+        Self { test, positions, own, is_original, needs_all_seeds: false, end: None, tried: BTreeSet::new() }
+    }
+
+    /// Returns the values of `nth` at this distance from the step's own.
+    fn events_at(&self, distance: u64) -> Vec<u64> {
+        match distance {
+            0 if self.is_original => Vec::new(),
+            0 => vec![self.own],
+            _ if self.positions.is_empty() => Vec::new(),
+            _ if distance < self.own => vec![self.own.saturating_add(distance), self.own - distance],
+            _ => vec![self.own.saturating_add(distance)],
+        }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.end.is_some_and(|end| self.tried.len() as u64 + u64::from(self.is_original) + 1 >= end)
+    }
+}

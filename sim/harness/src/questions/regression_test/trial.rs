@@ -1,0 +1,303 @@
+//! Runs regression tests on the build under test, and decides what their runs show.
+//!
+//! Several trials share the workers. In each round, every undecided one proposes the runs that it needs if they all
+//! pass. A run counts only if its trial still wants it when its turn comes, so the workers do not affect the outcome.
+
+use std::{cell::RefCell, io, ops::ControlFlow, time::Duration};
+
+use super::{
+    RegressionTest, SEEDS_GRANTED, WORK_MAX,
+    aims::{AimedRun, Aims},
+    fails_in_setup,
+};
+use crate::{
+    any::AnyPlan,
+    experiment::{Answer, Ending, Experiment, Rerun, work},
+    known,
+    notices::progress::{Progress, Work},
+    pool::FinishedJob,
+    questions::{
+        fix_confidence::{FIXED_THRESHOLD, Sightings},
+        regression_plan::{RETRY_SEEDS, may_hide_failure},
+    },
+    verdict::Class,
+};
+
+/// The most seeds that a trial proposes in one round.
+const SEEDS_PER_ROUND_MAX: u64 = 256;
+
+/// Seeds that prove nothing are replaced, up to this many seeds for each pass that is needed.
+const SEEDS_PER_PASS_MAX: u64 = 4;
+
+/// The number of fresh seeds that test a fix, unless the answer is clear sooner or the failure is too rare for them.
+pub const FIX_SEEDS: u64 = 200;
+
+/// The number of fresh seeds that test a fix if no failure rate is known, so that no passes can confirm it.
+const FIX_SEEDS_WITHOUT_RATE: u64 = 20;
+
+/// The test of a fix stops early only after this many passes, because a wrong fix often just makes the bug rarer.
+const CLEAR_PASSES_MIN: u64 = 20;
+
+/// It stops early only after this many system calls, which cost some seconds. A cheap test thus also finds a bug that
+/// became much rarer.
+const CLEAR_CALLS_MIN: u64 = 300_000;
+
+/// It stops early only if the bug would have shown, except with this probability.
+const CLEAR_MISS_CHANCE: f64 = 0.001;
+
+/// The purpose of a trial, which sets its number of seeds.
+#[derive(Clone, Copy)]
+pub enum Goal {
+    /// To notice a bug that is back, except with the chance [`MISS_CHANCE`](super::MISS_CHANCE).
+    Regression,
+    /// To confirm a fix. Seeds that are known to have failed run first, and are left out of the statistics.
+    Fix {
+        /// The failures and seeds of the build with the bug.
+        rate: Sightings,
+        /// The number of passes that a recorded rate requires.
+        passes_min: u64,
+        /// The exact number of fresh seeds, if the user chose it.
+        seeds: Option<u64>,
+    },
+}
+
+/// The answer of a regression test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    /// A run has a violation.
+    Fails,
+    /// The bug would have shown in as many runs as passed.
+    RuledOut,
+    /// Too few runs passed, there is no rate to compare them with, or a run may have hidden the failure.
+    ProvesNothing,
+}
+
+/// A regression test in progress.
+pub struct Trial {
+    /// The test. If it fails at another event, its plan becomes the one that failed.
+    pub test: RegressionTest,
+    goal: Goal,
+    seeds: Box<dyn Iterator<Item = u64>>,
+    /// The number of seeds to come that are left out of the statistics.
+    selected_seeds: u64,
+    /// The number of other seeds that have run.
+    finished: u64,
+    /// Those of them that passed.
+    passed: Vec<u64>,
+    /// The number of runs that are left out because their setup failed, as it did on the build with the bug.
+    pub setup_failures: u64,
+    work: Duration,
+    calls: u64,
+    has_failed: bool,
+    may_hide: bool,
+    /// Set once the seeds are over.
+    aims: Option<Aims>,
+    /// Whether all runs at other events are over, and the host ended none.
+    has_tried_aims: bool,
+}
+
+/// A run that a trial proposes.
+#[derive(Clone, Copy)]
+enum Proposal {
+    Seed(u64),
+    Aimed(AimedRun),
+}
+
+/// Runs the trials until all are decided, or the time runs out. `on_run` gets the index of a trial, and each of its
+/// validated runs, except for those that passed at another event.
+pub fn run_all(
+    experiment: &mut Experiment<'_>,
+    trials: &mut [Trial],
+    label: &str,
+    on_run: &mut dyn FnMut(usize, &Trial, FinishedJob),
+) -> io::Result<()> {
+    let bar = Progress::begin(Work::Runs(None), label);
+    let trials = RefCell::new(trials);
+    loop {
+        let mut round = Vec::new();
+        for (index, trial) in trials.borrow_mut().iter_mut().enumerate() {
+            round.extend(trial.propose().into_iter().map(|proposal| (index, proposal)));
+        }
+        if round.is_empty() {
+            return Ok(());
+        }
+
+        let started = RefCell::new(Vec::new());
+        let plans = round.into_iter().filter(|(index, proposal)| trials.borrow()[*index].wants(*proposal));
+        let plans = plans.map(|(index, proposal)| {
+            started.borrow_mut().push((index, proposal));
+            trials.borrow()[index].plan(proposal)
+        });
+        let mut deliver = |rerun: Rerun| {
+            let (index, proposal) = started.borrow()[rerun.position];
+            let trial = &mut trials.borrow_mut()[index];
+            bar.add_run();
+            if trial.wants(proposal)
+                && let Some(done) = trial.add(proposal, rerun.done)
+            {
+                on_run(index, trial, done);
+            }
+        };
+        let ending = experiment.each(plans, |rerun| {
+            deliver(rerun);
+            ControlFlow::Continue(())
+        })?;
+        if ending != Ending::Exhausted {
+            experiment.take_early().into_iter().filter(|rerun| rerun.answer == Answer::Other).for_each(deliver);
+            return Ok(());
+        }
+    }
+}
+
+impl Trial {
+    pub fn new(test: RegressionTest, goal: Goal) -> Self {
+        Self {
+            seeds: Box::new(test.likeliest_seeds()),
+            selected_seeds: if matches!(goal, Goal::Fix { .. }) { test.failed_seeds().len() as u64 } else { 0 },
+            test,
+            goal,
+            finished: 0,
+            passed: Vec::new(),
+            setup_failures: 0,
+            work: Duration::ZERO,
+            calls: 0,
+            has_failed: false,
+            may_hide: false,
+            aims: None,
+            has_tried_aims: false,
+        }
+    }
+
+    pub fn outcome(&self) -> Outcome {
+        let has_enough_passes = match self.goal {
+            Goal::Regression => self.test.rate().is_some() && self.passes() >= self.test.passes_needed(),
+            Goal::Fix { rate, passes_min, .. } => self.rules_out_luck(rate, passes_min),
+        };
+        if self.has_failed {
+            Outcome::Fails
+        } else if has_enough_passes && self.has_tried_aims {
+            Outcome::RuledOut
+        } else {
+            Outcome::ProvesNothing
+        }
+    }
+
+    /// Returns the number of passes that count.
+    pub fn passes(&self) -> u64 {
+        self.passed.len() as u64
+    }
+
+    /// Whether a run may have hit the bug without reporting it.
+    pub fn may_hide_failure(&self) -> bool {
+        self.may_hide
+    }
+
+    /// Returns the lines that say at which other events the faults were tried.
+    pub fn aim_lines(&self) -> String {
+        self.aims.as_ref().filter(|_| !self.has_failed).map(Aims::lines).unwrap_or_default()
+    }
+
+    fn rules_out_luck(&self, rate: Sightings, passes_min: u64) -> bool {
+        Sightings { passes: self.passes(), ..rate }.luck() <= FIXED_THRESHOLD && self.passes() >= passes_min
+    }
+
+    /// Returns the number of further seeds that the trial needs if they all pass. It may stop sooner.
+    fn seeds_wanted(&self) -> u64 {
+        let (finished, passes) = (self.finished, self.passes());
+        let is_affordable = finished < SEEDS_GRANTED || self.work < WORK_MAX;
+        let is_futile_after = |seeds: u64| passes == 0 && finished >= seeds;
+        match self.goal {
+            _ if self.has_failed || self.may_hide => 0,
+            Goal::Regression => {
+                let needed = self.test.passes_needed();
+                let patience = match self.test.rate() {
+                    Some(_) => needed.clamp(RETRY_SEEDS as u64, SEEDS_GRANTED),
+                    None => self.test.regression.retry_seeds() as u64,
+                };
+                let is_over = finished >= needed.saturating_mul(SEEDS_PER_PASS_MAX) || is_futile_after(patience);
+                if is_over || !is_affordable { 0 } else { needed - passes }
+            }
+            Goal::Fix { rate, .. } if is_futile_after(CLEAR_PASSES_MIN.max(rate.seeds)) => 0,
+            Goal::Fix { rate, passes_min, seeds } => {
+                let is_fixed = self.rules_out_luck(rate, passes_min);
+                let is_clear = is_fixed
+                    && self.test.regression.plan.system.needs_system_file
+                    && self.calls >= CLEAR_CALLS_MIN
+                    && passes >= rate.passes_needed(CLEAR_MISS_CHANCE).max(CLEAR_PASSES_MIN);
+                let total = match seeds {
+                    _ if rate.failures == 0 => seeds.unwrap_or(u64::MAX).min(FIX_SEEDS_WITHOUT_RATE),
+                    Some(seeds) => seeds,
+                    None if is_clear => 0,
+                    None if is_fixed || !is_affordable => FIX_SEEDS,
+                    None => FIX_SEEDS.max(finished + SEEDS_PER_ROUND_MAX),
+                };
+                self.selected_seeds.saturating_add(total.saturating_sub(finished))
+            }
+        }
+    }
+
+    fn propose(&mut self) -> Vec<Proposal> {
+        let count = self.seeds_wanted().min(SEEDS_PER_ROUND_MAX);
+        if count > 0 {
+            return self.seeds.by_ref().take(count as usize).map(Proposal::Seed).collect();
+        }
+        if self.has_failed || self.may_hide {
+            return Vec::new();
+        }
+        let runs = match self.aims {
+            None => self.aims.insert(Aims::new(&self.test, &self.passed)).runs(),
+            Some(_) => Vec::new(),
+        };
+        self.has_tried_aims = runs.is_empty() && !self.aims.as_ref().is_some_and(Aims::has_lost_run);
+        runs.into_iter().map(Proposal::Aimed).collect()
+    }
+
+    /// Whether a proposed run is still of use. Once that is false, it stays so.
+    fn wants(&self, proposal: Proposal) -> bool {
+        match proposal {
+            Proposal::Seed(_) => self.seeds_wanted() > 0,
+            Proposal::Aimed(run) => !self.has_failed && self.aims.as_ref().is_some_and(|aims| aims.wants(run)),
+        }
+    }
+
+    fn plan(&self, proposal: Proposal) -> AnyPlan {
+        match proposal {
+            Proposal::Seed(seed) => self.test.regression.with_seed(seed),
+            Proposal::Aimed(run) => self.aims.as_ref().expect("it proposed the run").test(run).with_seed(run.seed),
+        }
+    }
+
+    /// Records a run, and returns it if the command should count it too.
+    fn add(&mut self, proposal: Proposal, mut done: FinishedJob) -> Option<FinishedJob> {
+        if let (Proposal::Aimed(run), Some(aims)) = (proposal, &mut self.aims) {
+            self.has_failed = aims.add(run, &done.result);
+            if self.has_failed {
+                self.test.regression = aims.test(run);
+            }
+            return self.has_failed.then_some(done);
+        }
+
+        let regression = &self.test.regression;
+        let result = &mut done.result;
+        regression.validate_pass(result);
+        self.work += work::estimate(regression.plan.system, result);
+        self.calls += result.stats.steps;
+        if self.selected_seeds > 0 {
+            self.selected_seeds -= 1;
+        } else {
+            self.finished += 1;
+            if result.verdict.class == Class::Pass {
+                self.passed.push(done.number);
+            }
+        }
+
+        // Teams list a failure in `known` until it is fixed, so no entry may accept it in the test of a fix.
+        let is_tolerated = matches!(self.goal, Goal::Regression)
+            && known::accepts(&regression.plan.body.known_failures, &regression.plan, result);
+        self.has_failed = result.verdict.class.is_violation() && !is_tolerated;
+        self.may_hide = may_hide_failure(result);
+        self.setup_failures += u64::from(self.test.has_flaky_setup() && fails_in_setup(result));
+        Some(done)
+    }
+}
