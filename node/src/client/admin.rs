@@ -18,11 +18,20 @@ use crate::{
     wire::{
         command::{ChangeKind, PeerChange},
         kv::{Answer, Ask, Change, MergeInto, Nothing, SplitAt, Transfer},
+        placement::StoreState,
     },
 };
 
 /// Makes the request for a region. The second argument is a new peer id, if the command needs one.
 type MakeAsk<'a> = dyn Fn(&Region, PeerId) -> Result<Ask, String> + Send + Sync + 'a;
+
+/// The replica that a command adds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NewPeer {
+    None,
+    Learner,
+    VoterOn(StoreId),
+}
 
 impl Client {
     /// Splits the region that holds the first key at all of `keys`. They must lie in that region.
@@ -78,7 +87,8 @@ impl Client {
         self.0.admin(key, |_| Ok(Ask::ChangePeers(Change { changes: changes.clone() }))).await
     }
 
-    /// Adds a voter or a learner on a store to the region that holds a key.
+    /// Adds a voter or a learner on a store to the region that holds a key. The store of a voter
+    /// must be up.
     pub async fn add_peer(&self, key: &Bytes, store: StoreId, learner: bool) -> Result<Vec<Region>, Error> {
         let (kind, role) =
             if learner { (ChangeKind::AddLearner, Role::Learner) } else { (ChangeKind::AddVoter, Role::Voter) };
@@ -86,7 +96,7 @@ impl Client {
             let peer = Peer { id, store, role: role as i32 };
             Ok(Ask::ChangePeers(Change { changes: vec![PeerChange { kind: kind as i32, peer }] }))
         };
-        self.0.admin_with_new_peer(key, ask).await
+        self.0.admin_with_new_peer(key, (!learner).then_some(store), ask).await
     }
 
     /// Adds a voter on store `to` and makes the voter on store `from` a learner, with one joint
@@ -105,7 +115,7 @@ impl Client {
             let changes = changes.map(|(kind, peer)| PeerChange { kind: kind as i32, peer }).to_vec();
             Ok(Ask::ChangePeers(Change { changes }))
         };
-        self.0.admin_with_new_peer(key, ask).await
+        self.0.admin_with_new_peer(key, Some(to), ask).await
     }
 
     /// Makes every replica of the region that holds a key compute the hash of its data.
@@ -140,37 +150,39 @@ impl Inner {
         key: &Bytes,
         ask: impl Fn(&Region) -> Result<Ask, String> + Send + Sync,
     ) -> Result<Vec<Region>, Error> {
-        self.admin_with(key, false, &|region, _| ask(region)).await
+        self.admin_with(key, NewPeer::None, &|region, _| ask(region)).await
     }
 
     /// Sends a command that adds a replica. Allocates the peer id after it has located the region.
     async fn admin_with_new_peer(
         &self,
         key: &Bytes,
+        voter_store: Option<StoreId>,
         ask: impl Fn(&Region, PeerId) -> Result<Ask, String> + Send + Sync,
     ) -> Result<Vec<Region>, Error> {
-        self.admin_with(key, true, &ask).await
+        self.admin_with(key, voter_store.map_or(NewPeer::Learner, NewPeer::VoterOn), &ask).await
     }
 
     fn admin_with<'a>(
         &'a self,
         key: &'a Bytes,
-        needs_peer_id: bool,
+        new_peer: NewPeer,
         ask: &'a MakeAsk<'a>,
     ) -> BoxFuture<'a, Result<Vec<Region>, Error>> {
-        Box::pin(self.admin_until_answered(key, needs_peer_id, ask))
+        Box::pin(self.admin_until_answered(key, new_peer, ask))
     }
 
     async fn admin_until_answered(
         &self,
         key: &Bytes,
-        needs_peer_id: bool,
+        new_peer: NewPeer,
         ask: &MakeAsk<'_>,
     ) -> Result<Vec<Region>, Error> {
         let mut backoff = self.backoff();
         loop {
-            let cause = match self.locate_for(key, needs_peer_id).await {
-                Ok((cached, id)) => {
+            let cause = match self.locate_for(key, new_peer).await {
+                Ok(None) => return Err(Error::Failed("the store of the new voter is being removed, or gone".into())),
+                Ok(Some((cached, id))) => {
                     match self.attempt(&cached, ask(&cached.region, id).map_err(Error::Failed)?).await {
                         Attempt::Answered(Answer::Done(done)) => {
                             let mut cache = self.cache.lock();
@@ -200,10 +212,21 @@ impl Inner {
         }
     }
 
-    /// Returns the region that holds a key, and a new peer id if the command needs one.
-    async fn locate_for(&self, key: &Bytes, needs_peer_id: bool) -> Result<(CachedRegion, PeerId), crate::pd::Error> {
+    /// Returns the region that holds a key, and a new peer id if the command needs one. Returns
+    /// `None` if the store of a new voter is not up.
+    async fn locate_for(
+        &self,
+        key: &Bytes,
+        new_peer: NewPeer,
+    ) -> Result<Option<(CachedRegion, PeerId)>, crate::pd::Error> {
         let cached = self.locate(key).await?;
-        let id = if needs_peer_id { self.pd.alloc_ids(1).await? } else { 0 };
-        Ok((cached, id))
+        // A voter on a store that never returns can cost the region its majority.
+        if let NewPeer::VoterOn(store) = new_peer
+            && self.pd.get_store(store).await?.state() != StoreState::Up
+        {
+            return Ok(None);
+        }
+        let id = if new_peer == NewPeer::None { 0 } else { self.pd.alloc_ids(1).await? };
+        Ok(Some((cached, id)))
     }
 }

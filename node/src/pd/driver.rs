@@ -304,6 +304,7 @@ impl Driver {
         self.check_region(&heartbeat.region)?;
         let RegionHeartbeat { region, leader, term, down, pending, approximate_size, approximate_keys } = heartbeat;
         let (id, epoch) = (region.id, region.epoch);
+        self.recovery.on_region_heartbeat(&region);
         let report = RegionInfo {
             region: Arc::new(region),
             leader: Some(leader),

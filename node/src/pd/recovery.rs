@@ -41,7 +41,7 @@ use crate::{
     defects,
     env::Instant,
     fact::Text,
-    region::{PeerId, RegionId, StoreId},
+    region::{Peer, PeerId, Region, RegionId, StoreId, has_majority},
     wire::recovery::{Plan, Progress, Report},
 };
 
@@ -107,6 +107,8 @@ pub(super) struct Recovery {
     destroyed: Destroyed,
     /// The reasons for which this recovery could not plan a stage, and collected the reports again.
     obstacles: Vec<plans::Error>,
+    /// Whether a leader has reported a region without a majority during the current step.
+    has_seen_minority: bool,
     deadline: Instant,
     error: Option<String>,
     effects: Effects,
@@ -132,6 +134,7 @@ impl Recovery {
             plans: Plans::new(),
             destroyed: Destroyed::new(),
             obstacles: Vec::new(),
+            has_seen_minority: false,
             deadline: Instant(0),
             error: None,
             effects: Effects::default(),
@@ -186,6 +189,12 @@ impl Recovery {
             mark!(self.points, site::STORE_JOINS_A_RECOVERY);
             self.wait_for(store, is_tiflash);
         }
+    }
+
+    /// Notes a region that its leader has reported. It may be newer than the stores' reports.
+    pub(super) fn on_region_heartbeat(&mut self, region: &Region) {
+        let is_lost = |peer: &Peer| self.stores.failed.contains(&peer.store);
+        self.has_seen_minority |= self.is_running() && !has_majority(region, is_lost, false);
     }
 
     fn wait_for(&mut self, store: StoreId, is_tiflash: bool) {
@@ -265,6 +274,12 @@ impl Recovery {
     fn advance(&mut self, now: Instant, ids: AllocateIds<'_>) {
         let reports = std::mem::take(&mut self.reports);
         match self.next_stage(&reports, ids) {
+            // A region removed a voter while the recovery waited for the last report.
+            Ok((Stage::Finished, _)) if self.has_seen_minority => {
+                mark!(self.points, site::MAJORITY_LOST_DURING_RECOVERY);
+                self.reports = reports;
+                self.enter_stage(Stage::CollectReport, Plans::new());
+            }
             Ok((stage, plans)) => {
                 self.reports = reports;
                 if stage == Stage::TombstoneTiFlashLearner {
@@ -377,6 +392,7 @@ impl Recovery {
         self.step += 1;
         self.effects.step = Some(self.step);
         self.plans = plans;
+        self.has_seen_minority = false;
         self.dispatched.clear();
         self.reports.values_mut().for_each(|report| *report = None);
         let (step, name) = (self.step, stage.name());

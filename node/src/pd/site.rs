@@ -66,6 +66,8 @@ failpoints::sites! {
         GAP_WAITS_FOR_A_SPLIT: Mark = "gap-waits-for-a-split";
         /// An unsafe recovery cannot plan a stage, and collects the reports again before it gives up.
         RECOVERY_LOOKS_AGAIN: Mark = "recovery-looks-again";
+        /// A region loses its majority after its stores have reported to an unsafe recovery.
+        MAJORITY_LOST_DURING_RECOVERY: Mark = "majority-lost-during-recovery";
         /// The surviving peer with the newest log has applied its own removal, and no other survivor knows of that.
         BEST_PEER_WAS_REMOVED: Mark = "best-peer-was-removed";
         /// An unsafe recovery keeps the source of a merge, because a split may still create its target on that store.

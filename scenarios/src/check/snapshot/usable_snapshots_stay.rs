@@ -37,6 +37,8 @@ struct UsableSnapshotsStay {
     begun_ns: SortedVectorMap<(NodeId, Key), u64>,
     /// The regions whose raft log may have been compacted.
     compacted: SortedVectorSet<RegionId>,
+    /// The index of the last snapshot that each store has received for a region.
+    received: SortedVectorMap<(NodeId, RegionId), u64>,
     /// When each store first began to receive each snapshot, in true time.
     receiving_ns: SortedVectorMap<(NodeId, Key), u64>,
     /// The greatest term and the greatest index at which the raft log of a peer may begin.
@@ -69,8 +71,11 @@ impl Check<Store> for UsableSnapshotsStay {
                     self.begun_ns.entry((node, (*region, *term, *index))).or_insert(event.time_ns);
                 }
                 // A received snapshot replaces the log.
-                snapshot::Fact::Received { region, .. } if self.has_built(node, *region) => {
-                    self.compacted.insert(*region);
+                snapshot::Fact::Received { region, index, .. } => {
+                    if self.has_built(node, *region) {
+                        self.compacted.insert(*region);
+                    }
+                    self.received.insert((node, *region), *index);
                 }
                 snapshot::Fact::RemovingFile { path, reason, .. }
                     if matches!(reason.as_str(), "stale" | "collected") =>
@@ -122,7 +127,10 @@ impl UsableSnapshotsStay {
         };
         self.judged += 1;
         let (age_ns, limit) = (event.time_ns - begun_ns, knobs.get(knobs::SNAPSHOT_GC_TIMEOUT));
-        if is_old(age_ns, knobs) || (reason == "stale" && self.compacted.contains(&name.key.0)) {
+        let (region, _, index) = name.key;
+        // A destroyed peer's snapshot may be built only after the store's new peer has received a later one.
+        let is_overtaken = self.received.get(&(event.node, region)).is_some_and(|received| *received > index);
+        if is_old(age_ns, knobs) || (reason == "stale" && (self.compacted.contains(&region) || is_overtaken)) {
             return Ok(());
         }
         let detail = format!("{path} is removed as {reason} after {} ms, not {limit}", age_ns / 1_000_000);
