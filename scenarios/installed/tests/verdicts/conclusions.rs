@@ -87,6 +87,11 @@ fn a_regression_test_follows_its_bug_to_another_event() {
     folder.write("save", "echo >>log; echo >>log; echo >>log; echo >>a; echo >>b");
     expect(folder.line(REPLAY), 1, &[Is("/plans/0/outcome", "fails")]);
     expect(folder.line("confirm kept.toml --runs 10"), 1, &[Is("/answer", "not-fixed")]);
+    // Teams list a bug until it is fixed.
+    folder.write("known.toml", &format!("{SAVER}known = ['invariants']\n"));
+    expect(folder.line("confirm kept.toml --runs 10 --system known.toml"), 1, &[Is("/answer", "not-fixed")]);
+    folder.write("save", "echo >>log; echo >>log; echo >>log; echo >>b; echo >>a");
+    expect(folder.line("confirm kept.toml --runs 10"), 1, &[]);
     folder.write("save", "echo >>log; echo >>log; echo >>log");
     expect(folder.line(REPLAY), 0, &[Is("/plans/0/outcome", "ruled-out")]);
 }
@@ -111,8 +116,10 @@ fn a_suggested_entry_accepts_the_original_plan_and_no_other_file() {
     let entry = &advice[advice.find('"').expect(advice)..=advice.rfind('"').unwrap()];
     let system = format!("{SAVER}known = [{entry}]\n");
     // A run that only has a known failure tests nothing.
-    folder.expect(&system, &steps, 3, Is("/plans/0/doubts/0", "only-known"));
-    folder.expect(&system, &steps.replace("path = 'a'", "path = 'b'"), 1, Is("/status", "1"));
+    folder.write_plan(&system, &steps);
+    expect(folder.line("replay plan.toml"), 3, &[Is("/plans/0/doubts/0", "only-known")]);
+    folder.write_plan(&system, &steps.replace("path = 'a'", "path = 'b'"));
+    expect(folder.line("replay plan.toml"), 1, &[]);
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn fuzz_plans(folder: &Folder, system: &str, plans: &[String]) -> String {
         fs::rename(folder.path("plan.toml"), folder.path(&format!("{number}.toml"))).unwrap();
         line += &format!(" --plan {number}.toml");
     }
-    expect(folder.run(&Vec::from_iter(line.split(' '))), 1, &[Prints("cause (confirmed by experiment)")]);
+    expect(folder.run(&Vec::from_iter(line.split(' '))), 1, &[Prints("likely cause (")]);
     fs::read_to_string(folder.path("junit.xml")).unwrap()
 }
 

@@ -40,7 +40,7 @@ fn shrinking_begins_with_the_last_round() {
 }
 
 #[test]
-fn shrinking_keeps_the_time_that_fails_with_more_seeds() {
+fn the_regression_test_keeps_the_time_that_fails_with_more_seeds() {
     // With one seed in eight, any kill fails. With the others, only a late one does.
     let system = system("[ $(od -An -N1 -tu1 /dev/urandom) -lt 32 ] || sleep 7; touch armed");
     let folder = Folder::new("");
@@ -51,5 +51,8 @@ fn shrinking_keeps_the_time_that_fails_with_more_seeds() {
     folder.write_plan(&system, "{ at = '8s', do = 'kill', node = 'db' }");
     let plan = fs::read_to_string(folder.path("plan.toml")).expect("it was just written");
     folder.write("plan.toml", &plan.replace("seed = '1'", &format!("seed = '{lucky}'")));
-    expect(folder.run(&["shrink", "plan.toml"]), 0, &[Prints("{ at = \"8s\", do = \"kill\"")]);
+    let folder = folder.explaining();
+    expect(folder.run(&["shrink", "plan.toml", "-o", "kept.toml"]), 0, &[]);
+    let kept = fs::read_to_string(folder.path("kept.toml")).expect("a shrunk plan");
+    assert!(kept.split_once("stronger =").is_some_and(|(_, test)| test.contains("\"8s\"")), "{kept}");
 }

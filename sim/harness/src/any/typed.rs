@@ -15,7 +15,7 @@ use crate::{
         readable,
     },
     mutations::{Ended, Mutations, Tried},
-    plan::{Knobs, Place, Plan, PlanError, Remark, When, step::describe_step},
+    plan::{Knobs, On, Place, Plan, PlanError, Remark, When, step::describe_step},
     registry::{self, List},
     renamed::Renamed,
     run::LeftOut,
@@ -53,8 +53,8 @@ pub(crate) trait TypedOperations: Sync {
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
     /// Describes each step of a plan as timelines do.
     fn step_descriptions(&self, plan: &AnyPlan) -> Vec<String>;
-    /// Returns the `nth` of the step at `position`, if it waits for an event.
-    fn awaited_count(&self, plan: &AnyPlan, position: usize) -> Option<u64>;
+    /// Returns the event that each step waits for, if any.
+    fn awaited_events(&self, plan: &AnyPlan) -> Vec<Option<On>>;
     /// Returns the plan with this `nth` in the steps at `positions` that wait for an event.
     fn with_awaited_count(&self, plan: &AnyPlan, positions: &[usize], nth: u64) -> AnyPlan;
     /// Returns the plan with these checkers disabled.
@@ -217,11 +217,9 @@ impl<S: System> TypedOperations for PhantomData<S> {
         steps.iter().enumerate().map(|(position, step)| describe_step(position, &step.action)).collect()
     }
 
-    fn awaited_count(&self, plan: &AnyPlan, position: usize) -> Option<u64> {
-        match &plan.typed::<S>().steps.get(position)?.when {
-            When::On(on) => Some(on.nth),
-            _ => None,
-        }
+    fn awaited_events(&self, plan: &AnyPlan) -> Vec<Option<On>> {
+        let steps = plan.typed::<S>().steps.into_iter();
+        steps.map(|step| if let When::On(on) = step.when { Some(on) } else { None }).collect()
     }
 
     fn with_awaited_count(&self, plan: &AnyPlan, positions: &[usize], nth: u64) -> AnyPlan {

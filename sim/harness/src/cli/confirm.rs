@@ -83,7 +83,7 @@ pub struct Args {
     old: Option<PathBuf>,
     #[command(flatten)]
     build: CurrentBuildArgs,
-    /// Maximum number of seeds for each build [default: 200]
+    /// Number of seeds for each build [default: 200]
     #[arg(long, value_name = "N")]
     runs: Option<usize>,
     /// Wall-clock time limit for the whole command
@@ -224,6 +224,9 @@ fn run_test(
     results.sightings.passes = trial.passes();
     results.is_ruled_out = trial.outcome() == Outcome::RuledOut;
     results.caveats += &trial.aim_lines();
+    if trial.has_enough_passes() && trial.outcome() == Outcome::ProvesNothing && !trial.may_hide_failure() {
+        results.caveats += "the runs at other events did not finish; raise --budget or --run-timeout\n";
+    }
     Ok(results)
 }
 

@@ -49,6 +49,8 @@ const SUSPECTS_MAX: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
     Needed,
+    /// It is needed, but perhaps only because another step waits for its effect.
+    Enables,
     /// The plan without it has the same failure with this seed.
     NotNeeded(u64),
     Unknown,
@@ -100,8 +102,11 @@ pub fn prove(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob, work_max: Dura
     let mut is_guilty_refuted = false;
     for (suspect, finding) in suspects.iter().zip(&steps) {
         match finding {
-            Finding::Needed if is_guilty(suspect) => proof.has_guilty_step = true,
-            Finding::Needed => proof.other_steps.extend_from_slice(&suspect.lines),
+            Finding::Needed | Finding::Enables if is_guilty(suspect) => proof.has_guilty_step = true,
+            Finding::Enables if comparison.has_same_steps && failure.stats.idle_steps.is_empty() => {
+                proof.other_steps.extend(suspect.lines.iter().map(|line| format!("{line}  <- sets off another step")));
+            }
+            Finding::Needed | Finding::Enables => proof.other_steps.extend_from_slice(&suspect.lines),
             Finding::NotNeeded(seed) if is_guilty(suspect) => {
                 // Another fault of the same kind can hit the same bug, which says nothing about this run.
                 let kind = tested.body.steps[suspect.positions[0]];
@@ -114,7 +119,7 @@ pub fn prove(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob, work_max: Dura
     }
     let subject = if comparison.is_stronger { "the regression test" } else { "the plan" };
     let rate = format!("{subject} fails with {} of {}", counts.failures, counted(counts.seeds, "fresh seed"));
-    let needed = steps.iter().filter(|finding| **finding == Finding::Needed).count();
+    let needed = steps.iter().filter(|finding| matches!(finding, Finding::Needed | Finding::Enables)).count();
     if needed > 0 {
         let which = if needed == 1 { "this step" } else { "any one of these steps" };
         proof.counts = format!("{rate}, and with none of {} without {which}", counts.passes);
@@ -139,12 +144,14 @@ pub struct Comparison<'a> {
     measured: Option<&'a MeasuredTest>,
     /// Whether the plan is a stronger variant of the one that failed.
     is_stronger: bool,
+    /// Whether it has the same steps as that one.
+    has_same_steps: bool,
 }
 
 impl<'a> Comparison<'a> {
     pub fn new(plan: &AnyPlan, suspects: &[Suspect]) -> Self {
         let controls = suspects.iter().map(|suspect| without(plan, &suspect.positions)).collect();
-        Self { plan: plan.clone(), controls, measured: None, is_stronger: false }
+        Self { plan: plan.clone(), controls, measured: None, is_stronger: false, has_same_steps: true }
     }
 
     /// Uses the plan's regression test, which fails more often. If that has other steps, a suspect stands for all steps
@@ -166,7 +173,7 @@ impl<'a> Comparison<'a> {
             }
             controls.push(without(&test, &positions));
         }
-        Some(Self { plan: test, controls, measured: Some(measured), is_stronger })
+        Some(Self { plan: test, controls, measured: Some(measured), is_stronger, has_same_steps: false })
     }
 }
 
@@ -238,13 +245,14 @@ impl Runs<'_, '_> {
     fn control(&mut self, plan: &AnyPlan, failed: &[u64], passes_needed: u64) -> io::Result<Finding> {
         let others = self.fresh_seeds().filter(|seed| !failed.contains(seed));
         let seeds = failed.iter().copied().chain(others).take(2 * passes_needed as usize);
-        let (mut finding, mut passes) = (Finding::Unknown, 0);
+        let (mut finding, mut passes, mut always_misses) = (Finding::Unknown, 0, true);
         self.run(plan, seeds, Duration::ZERO, |rerun| {
             passes += u64::from(lacks_failure(rerun.answer));
+            always_misses &= !rerun.done.result.stats.idle_steps.is_empty();
             if rerun.answer == Answer::Same {
                 finding = Finding::NotNeeded(rerun.plan.seed);
             } else if passes == passes_needed {
-                finding = Finding::Needed;
+                finding = if always_misses { Finding::Enables } else { Finding::Needed };
             }
             // The host or another violation may have ended the very run that would have failed.
             finding != Finding::Unknown || matches!(rerun.answer, Answer::Other | Answer::Unknown(Why::Host))

@@ -157,7 +157,7 @@ impl Tally {
                 true if build.rate >= 100 * FREQUENT => "causes of frequent failures that are confirmed",
                 true => "causes of rare failures that are confirmed",
             };
-            self.add(question, finding == Finding::Needed);
+            self.add(question, matches!(finding, Finding::Needed | Finding::Enables));
             assert!(!is_needed || !matches!(finding, Finding::NotNeeded(_)));
         }
     }

@@ -89,3 +89,18 @@ fn a_campaign_runs_the_plan_that_it_keeps_without_faults() {
     assert_eq!(events(&lines, "run")[0]["without_faults"], passes);
     assert_eq!(report(&lines)["failures"][0]["failure"]["without_faults"], passes);
 }
+
+#[test]
+fn a_weak_regression_test_passes_only_if_its_plan_accepts_that() {
+    let script = Script::new("loses@1");
+    script.output("run s --seed 1", 1);
+    assert!(script.output("shrink target/reenact/faults-1.toml -o kept.toml", 0).contains("accept-weak"));
+    script.write("s", "");
+    script.output("replay kept.toml --system s", 3);
+    // Earlier releases did not write the key.
+    let kept = script.read("kept.toml").replace("accept-weak = false\n", "");
+    script.write("kept.toml", &kept);
+    assert!(script.output("replay kept.toml --system s", 0).contains("too weak"));
+    script.write("s", "loses@700");
+    script.output("replay kept.toml --system s", 1);
+}

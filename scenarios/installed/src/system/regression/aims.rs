@@ -59,14 +59,17 @@ fn with_renumbered_cases(plan: &Plan<Installed>) -> Option<Plan<Installed>> {
     Some(Plan { setup: plan.setup.with_rerun(&Rerun { cases, ..rerun.clone() })?, ..plan.clone() })
 }
 
-/// Returns the names that differ from `name` in one of its numbers, or in all of its equal numbers.
+/// Returns the names that differ from `name` in one of its numbers, or in all of its equal numbers. Outside of
+/// brackets, a number that ends a word is no position.
 fn neighbours(name: &str) -> Vec<String> {
     let pieces: Vec<&[u8]> =
         name.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit()).collect();
     let pieces: Vec<_> = pieces.into_iter().map(String::from_utf8_lossy).collect();
     let mut names = BTreeSet::new();
     for (index, piece) in pieces.iter().enumerate() {
-        let Ok(number) = piece.parse::<u64>() else { continue };
+        let before = pieces[..index].concat();
+        let is_part_of_word = before.ends_with(char::is_alphabetic) && !before.contains('[');
+        let Some(number) = piece.parse::<u64>().ok().filter(|_| !is_part_of_word) else { continue };
         let width = if piece.starts_with('0') { piece.len() } else { 0 };
         for other in number.saturating_sub(RENUMBERING_MAX)..=number.saturating_add(RENUMBERING_MAX) {
             let other = format!("{other:0width$}");
@@ -116,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_neighbour_has_another_number_of_the_same_width() {
-        assert!(neighbours("größe.py::test_save").is_empty());
+        assert!(neighbours("größe.py::test_ipv4").is_empty());
         for (name, other) in [("é[row0-want0]", "é[row1-want1]"), ("v2.py::t[3]", "v2.py::t[4]"), ("t/#09", "t/#10")]
         {
             assert!(neighbours(name).contains(&other.to_owned()) && !neighbours(name).contains(&name.to_owned()));

@@ -216,7 +216,7 @@ pub const STORY: [&str; 5] = [
     "db writes it to `log`",
     "last seen intact",
 ];
-pub const STALE_READ_STORY: [&str; 3] = ["<- the read returns it", "<- the read misses it", "db answers the read"];
+pub const STALE_READ_STORY: [&str; 3] = ["<- the read returns it", "<- the read misses it", "relay answers the read"];
 pub const REFUTED_STEP: &str = "also occurs without step 1";
 pub const TRIGGERING_FAULT: &str = "cause (confirmed by experiment)";
 pub const LOST_WRITES_HINT: &str = "unsynced writes are the cause";

@@ -22,7 +22,7 @@ use crate::{
         fix_confidence::RESOLVED_THRESHOLD,
         regression_plan::RegressionPlan,
         regression_test::{
-            RegressionTest,
+            RegressionTest, fails_in_setup,
             trial::{self, Goal, Outcome, Trial},
         },
     },
@@ -163,20 +163,25 @@ impl Replayer<'_> {
         };
 
         let (mut indexes, mut trials) = (Vec::new(), Vec::new());
-        for (index, (failure, progress)) in failures.iter().zip(&*progress).enumerate() {
+        for (index, (failure, progress)) in failures.iter().zip(&mut *progress).enumerate() {
             let needs_test = match progress.result {
                 Some(result) => result == ReplayResult::Gone && !is_resolved(failure),
                 None => progress.has_missed_step,
             };
-            if let Some(plan) = failure.smallest_plan().filter(|_| needs_test)
-                && let Ok(regression) = campaign.source.adapt_saved_plan(&plan.regression_test())
-            {
-                let mut test = RegressionTest::new(plan, regression);
-                if progress.has_missed_step {
-                    test.follow_replaced_event(campaign.pool)?;
+            let Some(plan) = failure.smallest_plan().filter(|_| needs_test) else { continue };
+            match campaign.source.adapt_saved_plan(&plan.regression_test()) {
+                Ok(regression) => {
+                    let mut test = RegressionTest::new(plan, regression);
+                    if progress.has_missed_step {
+                        test.follow_replaced_event(campaign.pool)?;
+                    }
+                    indexes.push(index);
+                    trials.push(Trial::new(test, Goal::Regression));
                 }
-                indexes.push(index);
-                trials.push(Trial::new(test, Goal::Regression));
+                Err(reason) => {
+                    progress.result = None;
+                    progress.why_untested = Some(format!("its test does not suit this campaign: {reason}"));
+                }
             }
         }
 
@@ -186,7 +191,7 @@ impl Replayer<'_> {
             let regression =
                 RegressionPlan { plan: trial.test.regression.with_seed(done.number), ..trial.test.regression.clone() };
             self.used_files.extend(campaign.source.take_used_files(&regression.plan, &mut done.result));
-            let is_excused = trial.test.has_flaky_setup() && done.result.verdict.class == Class::Harness;
+            let is_excused = trial.test.has_flaky_setup() && fails_in_setup(&done.result);
             if saved.is_ok() && !is_excused {
                 saved = self.add_run(&regression, &done, ReplayResult::Fails, &mut progress[indexes[index]]);
             }

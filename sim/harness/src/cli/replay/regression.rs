@@ -108,7 +108,9 @@ pub fn report(
         let title = if has_passed { format!("pass: {file}") } else { format!("{file}:") };
         output::print(&format!("{title}\n{}", replayed.regression.difference_lines()));
     }
-    if passes == 0 || !fails_in_setup(&own_run.result) {
+    // A failure at another event can have the plan's own seed.
+    let is_seed_taken = runs.first_failure().is_some_and(|done| done.number == replayed.plan.seed);
+    if !is_seed_taken && (passes == 0 || !fails_in_setup(&own_run.result)) {
         own_run.number = replayed.plan.seed;
         test.regression.tolerate_miss(&mut own_run.result);
         runs.add(own_run);
@@ -122,7 +124,9 @@ pub fn report(
     }
     let mut entry = json_entry(replayed.file, None, runs.take_json(), &assessment);
     entry["too_weak"] = json!(is_weak);
-    entry["outcome"] = json!(trial.outcome());
+    let is_void = assessment.status == exit::VOID && trial.outcome() == Outcome::RuledOut;
+    entry["outcome"] = json!(if is_void { Outcome::ProvesNothing } else { trial.outcome() });
+    entry["notes"] = json!(Vec::from_iter(notes.lines()));
     if let Some(done) = runs.first_failure() {
         let plan = test.regression.with_seed(done.number);
         match save::save_failure(Path::new(OUT_DIRECTORY), &plan, done, &version::build_id()) {

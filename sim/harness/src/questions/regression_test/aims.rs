@@ -9,13 +9,16 @@ use std::{collections::BTreeSet, time::Duration};
 use super::RegressionTest;
 use crate::{
     any::Aim,
+    cases::TEST_CHECKER,
     evidence::Row,
     experiment::work,
     known,
+    plan::RecordedFailure,
     pool::is_ended_by_host,
     questions::regression_plan::RegressionPlan,
     result::RunResult,
     text::{counted, inline},
+    verdict::Class,
 };
 
 /// A step tries at most this many events on each side of its own.
@@ -43,7 +46,7 @@ pub struct Aims {
 /// A variant of the test, in which one step may wait for each of its matching events in turn.
 struct Series {
     test: RegressionPlan,
-    /// The positions of that step and its repetitions. Without any, the variant is only run as it is.
+    /// The positions of the steps with that event, in all rounds. Without any, the variant only runs as it is.
     positions: Vec<usize>,
     /// The `nth` that the step has in the variant.
     own: u64,
@@ -69,8 +72,15 @@ impl Aims {
     pub fn new(test: &RegressionTest, passed: &[u64]) -> Self {
         let regression = &test.regression;
         let plan = &regression.plan;
-        let needed = regression.failure.iter().flat_map(|(_, needs)| &needs.steps).map(|number| number - 1);
-        let mut aimed: Vec<usize> = needed.filter(|at| plan.system.typed.awaited_count(plan, *at).is_some()).collect();
+        let needed =
+            regression.failure.iter().flat_map(|(_, needs)| &needs.steps).filter_map(|number| number.checked_sub(1));
+        let events = plan.system.typed.awaited_events(plan);
+        let mut aimed = Vec::<usize>::new();
+        for position in needed.filter(|position| events.get(*position).is_some_and(Option::is_some)) {
+            if aimed.iter().all(|earlier| events[*earlier] != events[position]) {
+                aimed.push(position);
+            }
+        }
         if aimed.len() > AIMED_STEPS_MAX {
             aimed.clear();
         }
@@ -121,8 +131,9 @@ impl Aims {
         RegressionPlan { plan, ..test.clone() }
     }
 
-    /// Records a run, and returns whether it has the recorded failure. Numbers may differ, as in the name of a case.
-    pub fn add(&mut self, run: AimedRun, result: &RunResult) -> bool {
+    /// Records a run, and returns whether it has the recorded failure, even if `known` accepts that. With `is_strict`,
+    /// any new violation of the same checker counts too, because an edit may reword it.
+    pub fn add(&mut self, run: AimedRun, result: &RunResult, is_strict: bool) -> bool {
         let series = &mut self.series[run.series];
         let RegressionPlan { plan, failure, .. } = &series.test;
         let verdict = &result.verdict;
@@ -130,24 +141,34 @@ impl Aims {
         self.work += work::estimate(plan.system, result);
         self.has_lost_run |= is_ended_by_host(verdict);
 
-        if verdict.class.is_violation() && !known::accepts(&plan.body.known_failures, plan, result) {
-            let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
-            let recorded = failure.as_ref().map(|(failure, _)| without_digits(&failure.verdict.fingerprint));
-            if series.test.is_reproduced_by(verdict) || recorded == Some(without_digits(&verdict.fingerprint)) {
-                return true;
-            }
-            self.other_failures.insert(verdict.fingerprint.clone());
-        }
-
         let is_idle = |position: &usize| {
             result.evidence.count(&Row::Needless(position + 1)) > 0
                 || result.stats.idle_steps.iter().any(|idle| idle.step == position + 1)
         };
-        let is_missed = !series.positions.is_empty() && series.positions.iter().all(is_idle);
-        if !is_missed {
+        // Without this step, the plan may ask too much of a correct system, so not even a failure counts.
+        if !series.positions.is_empty() && series.positions.iter().all(is_idle) {
+            if run.seed == self.seeds[0] && (run.nth > series.own || !series.is_original) {
+                series.end = Some(run.nth);
+            }
+            return false;
+        }
+
+        let Some((RecordedFailure { verdict: recorded, .. }, _)) = failure else { return false };
+        if series.test.is_reproduced_by(verdict) || result.evidence.count(&Row::Known(recorded.fingerprint.clone())) > 0
+        {
+            return true;
+        }
+        if verdict.class.is_violation() && !known::accepts(&plan.body.known_failures, plan, result) {
+            let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
+            let is_renumbered_case = verdict.check == TEST_CHECKER
+                && without_digits(&verdict.fingerprint) == without_digits(&recorded.fingerprint);
+            if is_renumbered_case || (is_strict && verdict.check == recorded.check) {
+                return true;
+            }
+            self.other_failures.insert(verdict.fingerprint.clone());
+        }
+        if verdict.class == Class::Pass {
             series.tried.insert(run.nth);
-        } else if run.seed == self.seeds[0] && (run.nth > series.own || !series.is_original) {
-            series.end = Some(run.nth);
         }
         false
     }
@@ -164,7 +185,11 @@ impl Aims {
         let mut text = String::new();
         if count > 0 {
             let events = counted(count, "other matching event");
-            let rest = if aimed().all(Series::is_complete) { "there are no more" } else { "there may be more" };
+            let rest = match aimed().all(Series::is_complete) {
+                false => "there may be more",
+                true if self.work >= WORK_MAX && aimed().any(|series| series.needs_all_seeds) => "each got few seeds",
+                true => "there are no more",
+            };
             text += &format!("the steps were also tried at {events}; {rest}\n");
         }
         for fingerprint in &self.other_failures {
@@ -178,8 +203,12 @@ impl Series {
     fn new(original: &RegressionPlan, Aim { plan, position }: Aim, is_original: bool) -> Self {
         let step_count = plan.body.steps.len();
         let round = original.failure.as_ref().and_then(|(_, needs)| needs.round).unwrap_or(step_count);
-        let positions = position.into_iter().flat_map(|first| (first..step_count).step_by(round)).collect();
-        let own = position.and_then(|position| plan.system.typed.awaited_count(&plan, position)).unwrap_or(1);
+        let events = plan.system.typed.awaited_events(&plan);
+        let event = position.and_then(|position| events[position].as_ref());
+        // Steps that wait for the same event stay together, as the loss of a majority and its recovery must.
+        let together = (0..round.min(step_count)).filter(|other| event.is_some() && events[*other].as_ref() == event);
+        let positions = together.flat_map(|first| (first..step_count).step_by(round)).collect();
+        let own = event.map_or(1, |event| event.nth);
         let test = RegressionPlan { plan: original.plan.with_body_of(plan), ..original.clone() };
         Self { test, positions, own, is_original, needs_all_seeds: false, end: None, tried: BTreeSet::new() }
     }

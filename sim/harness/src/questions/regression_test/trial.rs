@@ -90,8 +90,10 @@ pub struct Trial {
     work: Duration,
     calls: u64,
     has_failed: bool,
+    /// Whether a seed had a violation that `known` accepts.
+    has_known_failure: bool,
     may_hide: bool,
-    /// Set once the seeds are over.
+    /// Set once enough seeds have passed, or the seeds are over.
     aims: Option<Aims>,
     /// Whether all runs at other events are over, and the host ended none.
     has_tried_aims: bool,
@@ -163,6 +165,7 @@ impl Trial {
             work: Duration::ZERO,
             calls: 0,
             has_failed: false,
+            has_known_failure: false,
             may_hide: false,
             aims: None,
             has_tried_aims: false,
@@ -170,16 +173,20 @@ impl Trial {
     }
 
     pub fn outcome(&self) -> Outcome {
-        let has_enough_passes = match self.goal {
-            Goal::Regression => self.test.rate().is_some() && self.passes() >= self.test.passes_needed(),
-            Goal::Fix { rate, passes_min, .. } => self.rules_out_luck(rate, passes_min),
-        };
-        if self.has_failed {
+        if self.has_failed || self.has_known_failure {
             Outcome::Fails
-        } else if has_enough_passes && self.has_tried_aims {
+        } else if self.has_enough_passes() && self.has_tried_aims && !self.may_hide {
             Outcome::RuledOut
         } else {
             Outcome::ProvesNothing
+        }
+    }
+
+    /// Whether the passes with fresh seeds suffice, whatever the runs at other events show.
+    pub fn has_enough_passes(&self) -> bool {
+        match self.goal {
+            Goal::Regression => self.test.rate().is_some() && self.passes() >= self.test.passes_needed(),
+            Goal::Fix { rate, passes_min, .. } => self.rules_out_luck(rate, passes_min),
         }
     }
 
@@ -238,19 +245,25 @@ impl Trial {
     }
 
     fn propose(&mut self) -> Vec<Proposal> {
-        let count = self.seeds_wanted().min(SEEDS_PER_ROUND_MAX);
-        if count > 0 {
-            return self.seeds.by_ref().take(count as usize).map(Proposal::Seed).collect();
-        }
         if self.has_failed || self.may_hide {
             return Vec::new();
         }
-        let runs = match self.aims {
-            None => self.aims.insert(Aims::new(&self.test, &self.passed)).runs(),
-            Some(_) => Vec::new(),
-        };
-        self.has_tried_aims = runs.is_empty() && !self.aims.as_ref().is_some_and(Aims::has_lost_run);
-        runs.into_iter().map(Proposal::Aimed).collect()
+        let mut count = self.seeds_wanted().min(SEEDS_PER_ROUND_MAX);
+        // The aims come before the optional seeds, for which the time may not suffice.
+        if self.aims.is_none() && (count == 0 || self.has_enough_passes()) {
+            let runs = self.aims.insert(Aims::new(&self.test, &self.passed)).runs();
+            if !runs.is_empty() {
+                return runs.into_iter().map(Proposal::Aimed).collect();
+            }
+        }
+        match (&self.aims, self.goal) {
+            (Some(aims), _) => self.has_tried_aims = !aims.has_lost_run(),
+            (None, Goal::Fix { rate, passes_min, .. }) => {
+                count = count.min(passes_min.max(rate.seeds).max(CLEAR_PASSES_MIN).saturating_add(self.selected_seeds));
+            }
+            (None, Goal::Regression) => {}
+        }
+        self.seeds.by_ref().take(count as usize).map(Proposal::Seed).collect()
     }
 
     /// Whether a proposed run is still of use. Once that is false, it stays so.
@@ -271,9 +284,10 @@ impl Trial {
     /// Records a run, and returns it if the command should count it too.
     fn add(&mut self, proposal: Proposal, mut done: FinishedJob) -> Option<FinishedJob> {
         if let (Proposal::Aimed(run), Some(aims)) = (proposal, &mut self.aims) {
-            self.has_failed = aims.add(run, &done.result);
+            self.has_failed = aims.add(run, &done.result, matches!(self.goal, Goal::Fix { .. }));
             if self.has_failed {
                 self.test.regression = aims.test(run);
+                self.test.regression.validate_pass(&mut done.result);
             }
             return self.has_failed.then_some(done);
         }
@@ -296,6 +310,7 @@ impl Trial {
         let is_tolerated = matches!(self.goal, Goal::Regression)
             && known::accepts(&regression.plan.body.known_failures, &regression.plan, result);
         self.has_failed = result.verdict.class.is_violation() && !is_tolerated;
+        self.has_known_failure |= is_tolerated;
         self.may_hide = may_hide_failure(result);
         self.setup_failures += u64::from(self.test.has_flaky_setup() && fails_in_setup(result));
         Some(done)
