@@ -18,7 +18,7 @@ use crate::{
     wire::{
         command::{ChangeKind, PeerChange},
         kv::{Answer, Ask, Change, MergeInto, Nothing, SplitAt, Transfer},
-        placement::StoreState,
+        placement::{Reason, StoreState},
     },
 };
 
@@ -31,6 +31,8 @@ enum NewPeer {
     None,
     Learner,
     VoterOn(StoreId),
+    /// A voter that replaces another one. Its store may be one that has not registered yet.
+    ReplacementOn(StoreId),
 }
 
 impl Client {
@@ -96,7 +98,7 @@ impl Client {
             let peer = Peer { id, store, role: role as i32 };
             Ok(Ask::ChangePeers(Change { changes: vec![PeerChange { kind: kind as i32, peer }] }))
         };
-        self.0.admin_with_new_peer(key, (!learner).then_some(store), ask).await
+        self.0.admin_with(key, if learner { NewPeer::Learner } else { NewPeer::VoterOn(store) }, &ask).await
     }
 
     /// Adds a voter on store `to` and makes the voter on store `from` a learner, with one joint
@@ -115,7 +117,7 @@ impl Client {
             let changes = changes.map(|(kind, peer)| PeerChange { kind: kind as i32, peer }).to_vec();
             Ok(Ask::ChangePeers(Change { changes }))
         };
-        self.0.admin_with_new_peer(key, Some(to), ask).await
+        self.0.admin_with(key, NewPeer::ReplacementOn(to), &ask).await
     }
 
     /// Makes every replica of the region that holds a key compute the hash of its data.
@@ -153,16 +155,7 @@ impl Inner {
         self.admin_with(key, NewPeer::None, &|region, _| ask(region)).await
     }
 
-    /// Sends a command that adds a replica. Allocates the peer id after it has located the region.
-    async fn admin_with_new_peer(
-        &self,
-        key: &Bytes,
-        voter_store: Option<StoreId>,
-        ask: impl Fn(&Region, PeerId) -> Result<Ask, String> + Send + Sync,
-    ) -> Result<Vec<Region>, Error> {
-        self.admin_with(key, voter_store.map_or(NewPeer::Learner, NewPeer::VoterOn), &ask).await
-    }
-
+    /// Sends a command. Allocates the id of a new replica after it has located the region.
     fn admin_with<'a>(
         &'a self,
         key: &'a Bytes,
@@ -213,7 +206,7 @@ impl Inner {
     }
 
     /// Returns the region that holds a key, and a new peer id if the command needs one. Returns
-    /// `None` if the store of a new voter is not up.
+    /// `None` if the store may not get the new voter.
     async fn locate_for(
         &self,
         key: &Bytes,
@@ -221,10 +214,15 @@ impl Inner {
     ) -> Result<Option<(CachedRegion, PeerId)>, crate::pd::Error> {
         let cached = self.locate(key).await?;
         // A voter on a store that never returns can cost the region its majority.
-        if let NewPeer::VoterOn(store) = new_peer
-            && self.pd.get_store(store).await?.state() != StoreState::Up
-        {
-            return Ok(None);
+        if let NewPeer::VoterOn(store) | NewPeer::ReplacementOn(store) = new_peer {
+            let is_welcome = match self.pd.get_store(store).await {
+                Ok(record) => record.state() == StoreState::Up,
+                Err(error) if error.reason() == Some(Reason::StoreNotFound) => new_peer != NewPeer::VoterOn(store),
+                Err(error) => return Err(error),
+            };
+            if !is_welcome {
+                return Ok(None);
+            }
         }
         let id = if new_peer == NewPeer::None { 0 } else { self.pd.alloc_ids(1).await? };
         Ok(Some((cached, id)))

@@ -41,8 +41,13 @@ impl Releases {
         for (id, entry) in stores.all().filter(is_alive) {
             let there = row(&entry.record.release)?;
             if entry.record.address != address {
-                if !wanted.is_compatible_with(there) {
-                    return Err(refused(format!("release {wanted} cannot run beside release {there} of store {id}")));
+                // A store that was admitted and has not registered yet may be unable to go back.
+                let mut beside = vec![there];
+                for name in self.0.get(&id).into_iter().flatten() {
+                    beside.extend(Some(row(name)?).filter(|admitted| !there.reads_blobs_of(admitted)));
+                }
+                if let Some(other) = beside.into_iter().find(|other| !wanted.is_compatible_with(other)) {
+                    return Err(refused(format!("release {wanted} cannot run beside release {other} of store {id}")));
                 }
                 continue;
             }
@@ -87,5 +92,18 @@ mod tests {
         assert_eq!(run(1, "8.1.2"), Ok(()), "8.1.2 reads the files of 8.5.0");
         assert_eq!(run(1, "8.1.0"), refused, "8.1.0 cannot read the files of 8.5.0");
         assert_eq!([run(2, "8.1.2"), run(2, "8.1.0")], [Ok(()), Ok(())], "store 2 has no files of 8.5.0");
+    }
+
+    #[test]
+    fn a_release_must_fit_one_that_is_admitted_and_has_no_way_back() {
+        let (mut stores, mut releases) = (Stores::default(), Releases::default());
+        for id in [1, 2] {
+            let record = Store { id, address: format!("store-{id}"), release: "6.1.0".into(), ..Store::default() };
+            stores.register(record, Instant(0)).unwrap();
+        }
+        assert!(releases.check("store-2", "8.1.0", &stores).is_ok());
+        releases.record(1, "7.5.5");
+        let refusal = releases.check("store-2", "8.1.0", &stores).map_err(|(reason, _)| reason);
+        assert_eq!(refusal, Err(Reason::ReleaseRefused));
     }
 }

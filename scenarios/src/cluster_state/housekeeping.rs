@@ -19,7 +19,10 @@ use node::{
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use super::{ClusterState, dead_files::DeadFiles, ranges::Ranges};
-use crate::event::{Body, ClientEvent, Event, Exit, NodeId, SimulatorEvent};
+use crate::{
+    event::{Body, ClientEvent, Event, Exit, NodeId, SimulatorEvent},
+    plan::{Cluster, Node},
+};
 
 /// The housekeeping goals of one plan.
 #[derive(Clone, Debug, Default)]
@@ -154,7 +157,13 @@ impl Housekeeping {
                 placement::Fact::StorePut { store, state, columnar, .. } if state.as_str() == "up" => {
                     self.stores.insert(*store, *columnar);
                 }
-                placement::Fact::StorePut { store, .. } | placement::Fact::StoreDeleted { store } => {
+                // The placement driver may crash between saving a store and reporting it.
+                placement::Fact::StoreRecovered { store, address, state, .. } if state.as_str() == "up" => {
+                    self.stores.entry(*store).or_insert_with(|| Cluster::is_tiflash(&Node::new(address.as_str())));
+                }
+                placement::Fact::StorePut { store, .. }
+                | placement::Fact::StoreRecovered { store, .. }
+                | placement::Fact::StoreDeleted { store } => {
                     self.stores.remove(store);
                 }
                 placement::Fact::SafePointRaised { timestamp }
