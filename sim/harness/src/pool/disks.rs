@@ -19,7 +19,7 @@ static DIRECTORY: Mutex<Option<PathBuf>> = Mutex::new(None);
 #[derive(Debug)]
 pub(crate) struct StateFile(Mutex<(PathBuf, Option<TempDir>)>);
 
-/// Returns the directory for the disks of the current job, or `None` if nobody needs them.
+/// Returns the directory for the disks of the current job, or `None` if the command will not save them.
 pub fn directory() -> Option<PathBuf> {
     DIRECTORY.lock().clone()
 }
