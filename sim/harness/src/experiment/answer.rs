@@ -29,9 +29,9 @@ pub enum Why {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub same: u64,
-    /// The runs that would have ended without the original failure on any host.
+    /// The runs that came to their end without the original failure, or had another violation.
     pub different: u64,
-    /// The runs that the host ended, which belong in no rate.
+    /// The runs without a verdict, which belong in no rate.
     pub lost: u64,
 }
 
@@ -71,8 +71,9 @@ impl Counts {
     pub fn add(&mut self, answer: Answer) {
         match answer {
             Answer::Same => self.same += 1,
-            Answer::Unknown(Why::Host) => self.lost += 1,
-            _ => self.different += 1,
+            // A run that misses a trigger proves no fix, but it was checked to its end, and did not fail.
+            Answer::Other | Answer::Passes | Answer::Unknown(Why::MissedTrigger) => self.different += 1,
+            Answer::Unknown(Why::Host | Why::NoVerdict) => self.lost += 1,
         }
     }
 }

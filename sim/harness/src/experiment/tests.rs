@@ -143,9 +143,9 @@ fn a_budget_ends_at_the_same_run_with_any_number_of_lanes() {
 }
 
 #[test]
-fn runs_that_the_host_ended_enter_no_rate() {
-    with_lanes(LANES, "ftlpfo", |mut experiment, variants, _| {
-        assert_eq!(experiment.count(variants, |_| false).unwrap(), Some(Counts { same: 2, different: 2, lost: 2 }));
+fn runs_without_a_verdict_enter_no_rate() {
+    with_lanes(LANES, "ftlpfosu", |mut experiment, variants, _| {
+        assert_eq!(experiment.count(variants, |_| false).unwrap(), Some(Counts { same: 2, different: 3, lost: 3 }));
     });
 }
 
