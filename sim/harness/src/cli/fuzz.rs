@@ -41,7 +41,7 @@ use crate::{
     campaign::{
         corpus::{
             directory::{CampaignRequest, Corpus},
-            duplicates::Duplicates,
+            duplicates,
             header::Header,
             placement::{Novelty, SaveOutcome},
             reader::Reader,
@@ -200,8 +200,7 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
         pool = pool.with_directory_listing(setup);
     }
     reporter.started(&corpus, &header, shard, writer.state.finished.len());
-    let mut campaign =
-        Campaign { corpus, header, shard, source, pool, writer, reporter, duplicates: Duplicates::default() };
+    let mut campaign = Campaign { corpus, header, shard, source, pool, writer, reporter };
 
     let canary = match (&args.canary, system.canary) {
         (Some(file), _) => Some(input::any_plan_file(systems, file)?),
@@ -274,7 +273,6 @@ struct Campaign {
     /// Records this shard's finished seeds in the corpus.
     writer: ShardWriter,
     reporter: Reporter,
-    duplicates: Duplicates,
 }
 
 /// The command-line options that decide when a campaign stops, and how long it spends on shrinking.
@@ -394,7 +392,7 @@ impl Campaign {
             will_keep: &|plan, done| {
                 limits.until.may_be_reached(&self.header.identity.known, plan, done)
                     || self.corpus.would_save(plan, done, &self.header).unwrap_or(true)
-                    || self.duplicates.deserves_second_run(plan, done, &self.header.identity.known)
+                    || duplicates::deserves_second_run(plan, done, &self.header.identity.known)
             },
             stop_if_setup_fails,
             is_ordered: limits.until.is_given(),
