@@ -244,6 +244,10 @@ pub fn accept_advice(fingerprint: &str, cause: &[String]) -> String {
 pub const SHRINK_FIRST_ADVICE: &str =
     "Accept:    to tolerate this failure, run `shrink`; it prints an entry for `known` in the system file\n";
 
+/// The `Accept:` line if the entry that describes the smaller plan does not accept the original one.
+pub const REJECTED_ADVICE: &str =
+    "Accept:    an entry for `known` that describes these steps does not accept the failure of the original plan\n";
+
 /// The `Accept:` line of a report, for a failure that no entry can tell from other bugs.
 const TOO_BROAD_ADVICE: &str =
     "Accept:    a `known` entry would hide other bugs too, because no step is aimed at a file or a function\n";

@@ -54,10 +54,6 @@ const MEASURING_TIME_SHARE: f64 = 0.4;
 /// The `Accept:` line after an unfinished search, whose remaining steps need not be the failure's cause.
 const UNFINISHED_ADVICE: &str = "Accept:    shrink the smaller plan to the end to get an entry for `known`\n";
 
-/// The `Accept:` line if the entry that describes the smaller plan does not accept the original one.
-const REJECTED_ADVICE: &str =
-    "Accept:    an entry for `known` that describes these steps does not accept the failure of the original plan\n";
-
 /// Arguments of `shrink`.
 #[derive(clap::Args)]
 #[command(after_help = AFTER_HELP)]
@@ -182,7 +178,7 @@ fn accept_advice(pool: &Pool, original: &AnyPlan, symptom: &str, shrunk: &Shrunk
     }
     Ok(match known_entry::accepts(pool, original, symptom, &cause)? {
         Some(true) => known::accept_advice(symptom, &cause),
-        Some(false) => REJECTED_ADVICE.to_owned(),
+        Some(false) => known::REJECTED_ADVICE.to_owned(),
         None => UNFINISHED_ADVICE.to_owned(),
     })
 }

@@ -171,6 +171,9 @@ pub struct Shrunk {
     /// The parts after `when` of the `known` entry to suggest. Releases up to 0.6.0 stored none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suggested_cause: Option<Vec<String>>,
+    /// Whether the entry that describes the shrunk plan does not accept the original failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_entry_rejected: bool,
     /// Why the plan could not be shrunk, if it could not.
     #[serde(rename = "trouble")]
     pub error: Option<String>,

@@ -432,6 +432,7 @@ fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u
         let finished = record.shrunk.as_ref().filter(|shrunk| shrunk.is_done);
         let needs_cause = record.cause.as_ref().or(record.ingredients.as_ref()).is_some_and(|parts| !parts.is_empty());
         let advice = match finished.and_then(|shrunk| shrunk.suggested_cause.as_deref()) {
+            None if finished.is_some_and(|shrunk| shrunk.is_entry_rejected) => known::REJECTED_ADVICE.to_owned(),
             None if needs_cause => known::SHRINK_FIRST_ADVICE.to_owned(),
             cause => known::accept_advice(&record.fingerprint, cause.unwrap_or_default()),
         };

@@ -75,15 +75,17 @@ fn store_result(
         Ok(shrunk) => {
             cause = choices::find(campaign.pool, &shrunk, campaign.source.setup(), &header.identity.known, deadline)?;
             let mut suggested_cause = cause.as_ref().map(|needed| choices::suggest(&shrunk, needed));
+            let mut is_entry_rejected = false;
             let fingerprint = &failure.record.fingerprint;
             if let (Some(parts), Some(original)) = (&suggested_cause, &failure.original)
                 && original.system.needs_system_file
                 && shrunk.is_done
                 && !parts.is_empty()
                 && !known::is_too_broad(fingerprint, parts)
-                && known_entry::accepts(&campaign.pool, original, fingerprint, parts)? != Some(true)
             {
-                suggested_cause = None;
+                let accepts = known_entry::accepts(&campaign.pool, original, fingerprint, parts)?;
+                is_entry_rejected = accepts == Some(false);
+                suggested_cause = suggested_cause.filter(|_| accepts == Some(true));
             }
             Shrunk {
                 plan_steps: shrunk.plan.body.steps.len(),
@@ -92,6 +94,7 @@ fn store_result(
                 spent_s: elapsed.as_secs_f64().ceil() as u64,
                 build,
                 suggested_cause,
+                is_entry_rejected,
                 error: None,
             }
         }
@@ -102,6 +105,7 @@ fn store_result(
             spent_s: budget.as_secs(),
             build,
             suggested_cause: None,
+            is_entry_rejected: false,
             error: Some(error),
         },
     };
