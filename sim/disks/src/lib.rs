@@ -186,6 +186,12 @@ impl Disk {
         all.map(|(inode, node)| (*inode, node.durable.length()))
     }
 
+    /// The total size of the files' durable contents, without the holes at their ends.
+    #[doc(hidden)]
+    pub fn stored_bytes(&self) -> u64 {
+        self.nodes.values().map(|node| node.durable.stored()).sum()
+    }
+
     /// The files with extended attributes.
     pub fn attributes(&self) -> impl Iterator<Item = (Inode, &[u8])> {
         self.nodes.iter().map(|(inode, node)| (*inode, &node.attributes[..])).filter(|(_, all)| !all.is_empty())

@@ -86,6 +86,10 @@ pub struct RunResult {
     /// The writes that each power loss dropped. Empty unless [`RunOptions::losses`](crate::RunOptions::losses) is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<PowerLoss>,
+    /// The bytes that the disks held at their last boot, or received later. A trace does not show their cost.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub disk_bytes: u64,
     /// The `caused by` parts of the `known` entry that accepts the failure, which control runs confirmed.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

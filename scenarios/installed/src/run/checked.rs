@@ -259,6 +259,7 @@ fn build_response(
     } else {
         let (total, parts) = world.cluster().written_hashes();
         result.written = Some(WrittenBytes::new(total, parts));
+        result.disk_bytes = world.cluster().disk_bytes();
     }
 
     if result.verdict.class.is_violation() {

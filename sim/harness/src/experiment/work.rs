@@ -8,8 +8,12 @@ use crate::{any::AnySystem, result::RunResult};
 const PROGRAM_COSTS: (Duration, Duration) = (Duration::from_millis(30), Duration::from_micros(20));
 const RUST_COSTS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_micros(3));
 
+/// The usual CPU time of a MiB on the simulated disks.
+const MIB_COST: Duration = Duration::from_millis(4);
+
 /// Returns the CPU time that the run would take on a typical host.
 pub fn estimate(system: &AnySystem, result: &RunResult) -> Duration {
     let (start, step) = if system.needs_system_file { PROGRAM_COSTS } else { RUST_COSTS };
-    start + step * u32::try_from(result.stats.steps).unwrap_or(u32::MAX)
+    let factor = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
+    start + step * factor(result.stats.steps) + MIB_COST * factor(result.disk_bytes >> 20)
 }

@@ -29,7 +29,7 @@ pub const SEARCH_WORK: Duration = Duration::from_secs(1);
 pub const REPLAY_WORK: Duration = Duration::from_secs(20);
 pub const SHRINK_WORK: Duration = Duration::from_secs(60);
 
-/// The safety net in real time is this many times the work. A trace does not show the cost of large files.
+/// The safety net in real time is this many times the work.
 const REAL_TIME_FACTOR: u32 = 30;
 
 /// With this many failures, as many seeds without a step as with it rule out luck.

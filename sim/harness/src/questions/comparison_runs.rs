@@ -8,13 +8,13 @@ use std::{
     io::{BufRead, BufReader},
     ops::ControlFlow,
     path::Path,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use crate::{
     any::{AnyPlan, AnySystem},
     event::Header,
-    experiment::{Answer, Ending, Experiment, Variant, Why},
+    experiment::{Answer, Budget, Ending, Experiment, Variant, Why, work},
     pool::Pool,
     report::{
         RunHistory,
@@ -27,9 +27,11 @@ use crate::{
 /// The report skips the experiment that removes each step in turn if the plan has more steps than this.
 const PLAN_STEPS_MAX: usize = 40;
 
-/// The report runs no variations of a failing run whose trace has more steps than this. Each would take several
-/// seconds, and a shrunk plan has a shorter trace.
-const TRACE_STEPS_MAX: u64 = 500_000;
+/// The [work](crate::experiment::work) that all variations may take. A shrunk plan has cheaper runs.
+const WORK_MAX: Duration = Duration::from_secs(120);
+
+/// Neither experiment is likely to finish with fewer runs.
+const RUNS_MIN: u64 = 20;
 
 /// The number of alternative random seeds to try from each point in time when searching for a passing variation of a
 /// failing run.
@@ -47,8 +49,8 @@ pub fn run_with_history(pool: &Pool, plan: &AnyPlan) -> anyhow::Result<Option<(R
 /// Runs the variations of a failing plan that its HTML report shows: the plan without each step, and the most similar
 /// passing run.
 ///
-/// An experiment that is unfinished at `deadline` is left out entirely. Nothing runs if the result is not a violation,
-/// or its trace is very long.
+/// An experiment that is unfinished at `deadline`, or when the work is spent, is left out entirely. Nothing runs if the
+/// result is not a violation, or its run is very costly.
 pub fn run_all(
     pool: &Pool,
     plan: &AnyPlan,
@@ -56,11 +58,13 @@ pub fn run_all(
     history: &RunHistory,
     deadline: Option<Instant>,
 ) -> anyhow::Result<Others> {
-    if !result.verdict.class.is_violation() || result.stats.steps > TRACE_STEPS_MAX {
+    let runs = WORK_MAX.div_duration_f64(work::estimate(plan.system, result)) as u64;
+    if !result.verdict.class.is_violation() || runs < RUNS_MIN {
         return Ok(Others::default());
     }
     let deadline = deadline.into_iter().chain(pool.deadline).min();
-    let mut experiment = Experiment::new(&Pool { deadline, ..*pool }).about(result);
+    let mut experiment =
+        Experiment::new(&Pool { deadline, ..*pool }).about(result).within(Budget { runs, work: u64::MAX });
     let without_step = remove_each_step(&mut experiment, plan)?;
     let nearest_pass = nearest_pass(&mut experiment, plan, history)?;
     Ok(Others { without_step, nearest_pass, curve: Vec::new() })

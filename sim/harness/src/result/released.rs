@@ -21,6 +21,7 @@ impl RunResult {
             differing_writes: Vec::new(),
             story: None,
             state_file: None,
+            disk_bytes: 0,
             confirmed_parts: Vec::new(),
             hints: Vec::new(),
             proof: None,

@@ -134,6 +134,18 @@ impl Cluster {
         Image::from(&disk::lose_power(disk.clone(), operations, 0, DiskModel::Kill, self.seed).after)
     }
 
+    /// Returns the bytes that all disks held at their last boot, plus those that calls have written since.
+    #[doc(hidden)]
+    pub fn disk_bytes(&mut self) -> u64 {
+        self.drain_record();
+        let stored: u64 = self.hosts.iter().map(|host| host.disk.stored_bytes()).sum();
+        let writes = self.hosts.iter().flat_map(|host| &host.operations).map(|(_, operation)| match operation {
+            Operation::Write { bytes, .. } => bytes.len() as u64,
+            _ => 0,
+        });
+        stored + writes.sum::<u64>()
+    }
+
     /// Makes everything on a machine's disk and its shared volumes durable, as the `sync` command does.
     pub fn sync_disk(&mut self, host: HostId) {
         self.drain_record();
