@@ -149,6 +149,10 @@ harness::facts! {
     Calls "calls" { call: Text, of: Text } {}
     /// A step has let a call fail.
     CallFailed "call-failed" { call: Text, of: Text } {}
+    /// A program reaches a failpoint that a step has turned on, for the first time since its start.
+    FailpointReached "failpoint-reached" { name: Text } {}
+    /// A step has given a machine a new address.
+    AddressChanged "address-changed" { from: Text, to: Text } {}
 }
 
 impl Fact {
@@ -217,6 +221,8 @@ impl Fact {
             }
             Self::Calls { call, of } => format!("makes the call `{call}` of `{of}`"),
             Self::CallFailed { call, of } => format!("its call `{call}` of `{of}` fails"),
+            Self::FailpointReached { name } => format!("reaches the failpoint `{name}`"),
+            Self::AddressChanged { from, to } => format!("moves from {from} to {to}"),
             Self::Parts { .. } => "the machines return their parts of the data".to_owned(),
             Self::ReadBack { entries } => format!("reads {} at the end", counted(entries.len() as u64, "key")),
         }
@@ -230,6 +236,7 @@ impl Fact {
             | Self::Returns { .. }
             | Self::Held { .. }
             | Self::Delayed { .. }
+            | Self::AddressChanged { .. }
             | Self::TestEnded { .. } => format!("<{}>", self.in_words()),
             Self::Calls { call, of } | Self::CallFailed { call, of } => format!("<{}> {call} {of}", self.name()),
             Self::Applies { .. } | Self::StateSurvived { .. } => format!("<{}> {}", self.name(), self.in_words()),
@@ -241,6 +248,7 @@ impl Fact {
             Self::AssertionHeld { message: text, .. }
             | Self::AssertionFailed { message: text, .. }
             | Self::Event { name: text, .. }
+            | Self::FailpointReached { name: text }
             | Self::FileWritten { path: text }
             | Self::MessageSent { to: text }
             | Self::MessageReceived { from: text }

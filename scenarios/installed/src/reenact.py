@@ -350,3 +350,40 @@ if _PATH is not None and __file__ != _CURRENT:
         exec(compile(_source.read(), _CURRENT, "exec"))
 elif _PATH is not None:
     _say(reenact="imported")
+
+
+# The rest serves invariants with `property = "events"`; see docs/event-invariants.md.
+
+
+class Event(NamedTuple):
+    """Something that happened in the run. `time` counts seconds from the start of the faults."""
+
+    number: int
+    time: float
+    machine: str | None
+    kind: str
+    text: str
+    fields: dict[str, Any]
+
+    def check(self, holds: object, message: str = "") -> None:
+        """Counts this event as checked. Unless `holds` is true, reports that it breaks the rule, and exits."""
+        _checked_events.add(self.number)
+        if not holds:
+            os.write(_OUTPUT, f"\n{self.number} {' '.join(str(message).split())}\n".encode(errors="replace"))
+            os._exit(99)
+
+
+def events() -> Iterator[Event]:
+    """Yields the events of the run in order. Call `check` on each one that the rule applies to."""
+    import atexit
+    import sys
+
+    def report() -> None:
+        sys.stdout.flush()
+        os.write(_OUTPUT, f"\n{len(_checked_events)}\n".encode())
+
+    atexit.register(report)
+    return (Event(**json.loads(line)) for line in sys.stdin.buffer)
+
+
+_checked_events: set[int] = set()

@@ -90,7 +90,7 @@ pub use self::{
     job::{Job, Purpose},
     observed::{Measurement, RecordingOutcome, measure, record_events_inside},
     parts::commands,
-    script::{PYTHON_MODULE, closing_steps_start},
+    script::{FULL_PYTHON_MODULE, closing_steps_start},
     world::enter,
 };
 

@@ -29,11 +29,13 @@
 //! | `long_rounds`, `short_rounds` | the two main families |
 //! | `shapes` | the families for a machine that lags, and for operations that overlap |
 //! | `rotation`, `sweeps` | the families for repeated leader changes and for power loss sweeps |
+//! | `declared_faults` | the family for a node's failpoints and new addresses |
 //! | `tours` | the family that runs all admin tables in one plan |
 //! | `survival`, `operations` | plans that compare the state before and after a fault, and the operations that they apply |
 
 mod builder;
 mod chain;
+mod declared_faults;
 mod delays;
 mod delivery;
 mod families;
@@ -315,6 +317,7 @@ impl Planner {
         let aims = std::mem::take(&mut builder.aims);
         let (steps, new_numbers) = marks::remove_redundant(builder.into_steps());
         plan.steps = steps;
+        delays::set_cpus_for_races(&mut plan);
         plan.trigger.extend(request.subject.map(trigger));
 
         if let Some(batch) = turn.batch {
@@ -424,8 +427,10 @@ impl Planner {
                 delays::generate_node_delays(plan, &mut root.split("delays").stream());
             }
         }
-        let is_undisturbed =
-            matches!(turn.family, Family::Sweep | Family::Rotation | Family::Tour | Family::Lag | Family::Overlap);
+        let is_undisturbed = matches!(
+            turn.family,
+            Family::Sweep | Family::Rotation | Family::Tour | Family::Lag | Family::Overlap | Family::DeclaredFaults
+        );
         if allows_node_delays(system) && !is_undisturbed {
             let follows_recording = !turn.family.has_long_rounds();
             delays::generate_node_stalls(plan, &mut root.split("stalls").stream(), follows_recording);

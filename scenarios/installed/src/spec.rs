@@ -19,6 +19,7 @@ pub mod date;
 pub mod declared;
 pub mod dns;
 mod error;
+pub mod failpoints;
 pub mod faults;
 mod field_values;
 pub mod file;

@@ -131,6 +131,9 @@ pub enum Row {
     /// Whether the admin operation with this name finished while a machine was down, paused or cut off.
     #[doc(hidden)]
     FinishedInAbsence(String, bool),
+    /// The step with this number (from 1) suspended a thread, but nothing else ran on its machine meanwhile.
+    #[doc(hidden)]
+    HeldAlone(usize),
 }
 
 /// How a client operation ended.

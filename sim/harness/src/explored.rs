@@ -98,7 +98,8 @@ impl Target {
 /// result of the plan's run.
 ///
 /// If the row is an [`Aim`] that depends on steps of the plan, the run decides its outcome. The aim counts only if the
-/// step that leads up to the target took effect. It is a hit if the step that injects the fault did, too.
+/// step that leads up to the target took effect. It is a hit if the step that injects the fault did, too, unless
+/// that was a hold during which nothing could race.
 pub(crate) fn add_planner_row(row: &Row, result: &mut RunResult) {
     let Row::Aim(aim @ Aim { steps: Some(steps), .. }) = row else {
         result.evidence.set(row.clone(), 1);
@@ -109,7 +110,8 @@ pub(crate) fn add_planner_row(row: &Row, result: &mut RunResult) {
         result.evidence.count(&Row::Needless(step)) == 0 && result.stats.idle_steps.iter().all(|idle| idle.step != step)
     };
     if result.verdict.class != Class::Harness && took_effect(steps.begin) {
-        let aim = Aim { is_hit: took_effect(steps.fault), steps: None, ..aim.clone() };
+        let is_hit = took_effect(steps.fault) && result.evidence.count(&Row::HeldAlone(steps.fault)) == 0;
+        let aim = Aim { is_hit, steps: None, ..aim.clone() };
         result.evidence.extend([(Row::Aim(aim), 1)]);
     }
 }

@@ -14,7 +14,7 @@
 //! | module | job |
 //! |---|---|
 //! | `machines` | adds machines, and installs their disks |
-//! | `names` | assigns addresses and DNS names |
+//! | `names`, `new_addresses` | assign addresses and DNS names, and change them |
 //! | `streams` | seeds the random streams of machines and programs |
 //! | `roots`, `initial_files` | give a machine the root directory of a container image |
 //! | `shares` | creates volumes that several machines mount |
@@ -34,6 +34,7 @@
 //! | `delays`, `stalls` | delay threads, to expose races |
 //! | `limits` | ends a run that needs too much time or space |
 //! | `counter`, `loop_rules` | handle busy loops, with the jump counter or as in kernel versions 1 to 3 |
+//! | `epilogue` | runs a program after the end of the run |
 //! | `stacks` | captures the stacks of blocked threads |
 //! | `call_log`, `used_files` | record the system calls of a run, and the host files that it used |
 //! | `written` | reports hashes of the bytes that programs wrote |
@@ -43,6 +44,7 @@ mod call_log;
 mod counter;
 mod delays;
 mod dispatch;
+mod epilogue;
 mod executions;
 mod failable_calls;
 mod faults;
@@ -56,6 +58,7 @@ mod limits;
 mod loop_rules;
 mod machines;
 mod names;
+mod new_addresses;
 mod notes;
 mod power;
 mod processes;
@@ -82,8 +85,6 @@ use std::{
 
 use seeds::Seed;
 
-#[doc(hidden)]
-pub use self::executions::Execution;
 pub(crate) use self::limits::table_full_error;
 pub use self::{
     delays::Delay,
@@ -101,6 +102,8 @@ pub use self::{
     used_files::Lineage,
     watches::{FileChange, Message, Watched},
 };
+#[doc(hidden)]
+pub use self::{epilogue::Epilogue, executions::Execution};
 #[doc(hidden)]
 pub use self::{failable_calls::CallAttempt, stalls::*};
 use self::{machines::Host, programs::ProgramState};

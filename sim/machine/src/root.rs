@@ -19,6 +19,7 @@
 
 pub mod accounts;
 pub mod confined;
+pub mod cpus;
 pub mod disk_layers;
 pub mod etc;
 pub mod per_machine;

@@ -54,8 +54,8 @@ macro_rules! calls {
         pub(super) fn dispatch(task: &mut Task) -> Result {
             match task.number() {
                 $($name => $handler.answer(task),)*
-                $($($refused)|+ => Err($errno),)*
-                _ => report_missing(task, ENOSYS),
+                $($($refused)|+ => refuse(task, $errno),)*
+                _ => refuse(task, ENOSYS).or_else(|error| report_missing(task, error)),
             }
         }
     };
@@ -66,6 +66,7 @@ mod attributes;
 mod capabilities;
 mod children;
 mod descriptors;
+mod direct_io;
 mod directories;
 mod event_reads;
 mod failures;
@@ -302,6 +303,16 @@ fn forward(task: &mut Task) -> Result {
 /// The handler for calls that return 0 and do nothing.
 fn ignore(_: &mut Task) -> Result<()> {
     Ok(())
+}
+
+/// Fails the call with `error`, and notes that for the summary, unless a container would refuse it too.
+fn refuse(task: &mut Task, error: Errno) -> Result {
+    let number = task.number();
+    // glibc tries `rseq` in every thread.
+    if error != EPERM && number != __NR_rseq {
+        task.schedule().refusals.add_call(number);
+    }
+    Err(error)
 }
 
 /// Handles a system call, or a form of one, that the shim does not implement; see [`Support::Missing`].

@@ -55,7 +55,7 @@ pub fn emulate(task: &mut Task, instruction: &[u8]) {
     }
 
     task.schedule().now_ns += RDTSC_NS;
-    let cycles = (task.now_ns() * CYCLES_PER_NS) as usize;
+    let cycles = (time::observed_now_ns(task) * CYCLES_PER_NS) as usize;
     let registers = &mut task.context().registers;
     registers.rax = cycles as u32 as usize;
     registers.rdx = cycles >> 32;
@@ -66,11 +66,15 @@ pub fn emulate(task: &mut Task, instruction: &[u8]) {
     slow_down_rdtsc_loop(task);
 }
 
-/// Counts a read of the cycle counter. In a long series of reads without a system call, each one takes a nanosecond
-/// longer than the last. Other threads may then run, and signals are delivered.
+/// Counts a read of the cycle counter. In a long series of reads without a system call, each one takes longer
+/// than the last. Other threads may then run, and signals are delivered.
 fn slow_down_rdtsc_loop(task: &mut Task) {
-    let extra_ns = time::count_cpu_read(task);
-    if extra_ns > 0 {
+    /// With this, 70,000 reads take about 35 ms.
+    const ENTROPY_DIVISOR: u64 = 64;
+
+    let excess_reads = time::count_cpu_read(task);
+    if excess_reads > 0 {
+        let extra_ns = time::discount_entropy_reads(task, excess_reads, ENTROPY_DIVISOR);
         time::spend_cpu_time(task, extra_ns);
         frames::unwind_abandoned_handlers(task);
         delivery::deliver(task);

@@ -58,6 +58,7 @@
 //! | `crash` | asks the harness for the function in which a process crashed |
 //! | `crash_handlers` | the handlers of crash signals that have not returned |
 //! | `costs` | counts the calls and the disk I/O of each machine |
+//! | `refusals` | the features that programs asked for in vain |
 //! | `full` | the capacities of the fixed-size tables |
 //! | `version` | the fixes that each kernel version includes |
 //! | `call` | the numbers and names of system calls |
@@ -95,6 +96,8 @@ pub mod processor;
 mod queues;
 pub mod random;
 pub mod record;
+#[doc(hidden)]
+pub mod refusals;
 pub mod schedule;
 #[doc(hidden)]
 pub mod sharing;
@@ -258,7 +261,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns the number of CPUs that programs see: one in a cluster, and four otherwise.
+    /// Returns the number of CPUs that programs see by default: one in a cluster, and four otherwise.
     ///
     /// With one CPU, the threads of servers yield to each other. With more, many threads busy-wait without making
     /// system calls. That is slow to simulate, and the `spins` module may not detect it.

@@ -61,7 +61,7 @@ const SYSTEMS: &[Template] = &[
     Template {
         name: "etcd",
         description: "etcd with three members, or one",
-        files: files!["etcd.toml", "etcd.py", "etcd-admin.py", "etcd-workloads.py", "effects.py"],
+        files: files!["etcd.toml", "etcd.py", "etcd-admin.py", "etcd-workloads.py", "etcd-leaders.awk", "effects.py"],
     },
     Template {
         name: "etcd-requests",
@@ -227,7 +227,7 @@ impl Template {
 
         let mut files = self.files.to_vec();
         if files.iter().any(|(_, text)| text.contains("import reenact")) {
-            files.push(("reenact.py", crate::run::PYTHON_MODULE));
+            files.push(("reenact.py", crate::run::FULL_PYTHON_MODULE));
         }
 
         let is_valkey = self.name.starts_with("valkey");

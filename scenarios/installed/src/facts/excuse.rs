@@ -94,6 +94,8 @@ pub enum ExcuseReason<'a> {
     /// A step made a system call fail. The field says whether the program reacted with an exit or an alarm (a log line
     /// that counts as a failure).
     FailedCall(Excused),
+    /// A `failpoint` step made a thread panic. The field says whether that caused an exit or an alarm.
+    InjectedPanic(Excused),
     /// The program exited only because a step suspended one of its threads for a long time, which tripped the program's
     /// watchdog.
     Watchdog,
@@ -117,6 +119,7 @@ impl ExcuseReason<'_> {
             Self::Damage => ExcuseTerm::Damage.with(&[kind]),
             Self::DiskError => ExcuseTerm::DiskError.with(&[kind]),
             Self::FailedCall(_) => ExcuseTerm::FailedCall.with(&[kind]),
+            Self::InjectedPanic(_) => ExcuseTerm::InjectedPanic.with(&[kind]),
             Self::Watchdog => ExcuseTerm::Watchdog.with(&[kind]),
             Self::RestartPolicy => ExcuseTerm::RestartPolicy.with(&[kind, policy.as_str()]),
             Self::Joining => ExcuseTerm::Joining.with(&[kind]),
@@ -133,9 +136,10 @@ impl ExcuseReason<'_> {
             Self::Loss(..) => (&[Writes, Answers], ExcuseSpan::Before),
             Self::EmptyDisk => (&[Answers], ExcuseSpan::Before),
             Self::Damage => (&[Ends, Alarms, Silence], ExcuseSpan::UntilWiped),
-            Self::FailedCall(Alarms) => (&[Alarms], ExcuseSpan::Once),
+            Self::FailedCall(Alarms) | Self::InjectedPanic(Alarms) => (&[Alarms], ExcuseSpan::Once),
             Self::DiskError
             | Self::FailedCall(_)
+            | Self::InjectedPanic(_)
             | Self::Watchdog
             | Self::RestartPolicy
             | Self::Joining

@@ -159,6 +159,7 @@ fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
     let mut end = ScriptEnd { is_complete: played.is_ok(), failure: None, possible_mistake: None, sweep_suspect: None };
 
     let played = played.and_then(|()| script::sufficiency::require_sufficient_testing(world));
+    let events = world.close_event_feed();
     // A sweep rewinds the disks. If it finds a suspect, the failures that it caused belong to that suspect's run.
     let before_sweeps = if played.is_ok() { world.server_failures() } else { Vec::new() };
     let checked = played.and_then(|()| script::sweep::check_all(world));
@@ -176,6 +177,14 @@ fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
                 end.failure = Some(users::flag_root_refusal(world, failure));
             }
         }
+    }
+    // The user of `enter` still needs the machines.
+    if (end.is_complete || world.recorder().has_violation())
+        && !world.has_enter_session()
+        && let Err(Stop::Failed(failure)) = script::event_invariants::check_all(world, &events)
+        && !world.recorder().has_violation()
+    {
+        end.failure.get_or_insert(failure);
     }
     if report_withheld_failures(world, &end, before_sweeps) {
         return ScriptEnd { is_complete: end.is_complete, failure: None, possible_mistake: None, sweep_suspect: None };
@@ -211,6 +220,7 @@ fn serve_user_after_run(world: &mut World<'_>, end: ScriptEnd) -> Failure {
         Some(failure) if failure.check == users::NEEDS_USER => return failure,
         Some(failure) => format!("has no verdict ({})", failure.detail),
         None if world.recorder().has_violation() || end.sweep_suspect.is_some() => "has failed".to_owned(),
+        None if !world.system().operator.event_invariants.is_empty() => "has ended".to_owned(),
         None => "has passed".to_owned(),
     };
     enter::serve_after_run(world, &outcome)

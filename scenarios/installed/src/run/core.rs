@@ -7,6 +7,7 @@
 
 mod command_error;
 mod error;
+pub mod event_feed;
 mod io_error;
 mod journal;
 mod no_effect;
@@ -41,7 +42,7 @@ pub use self::{
     stop::{Stop, SuspectedMistake, fail},
     task::Task,
 };
-use self::{journal::Journal, task::DueSteps};
+use self::{event_feed::EventFeed, journal::Journal, task::DueSteps};
 use crate::{
     check::evidence::ObligationTracker,
     facts::{
@@ -49,7 +50,7 @@ use crate::{
         excuse::{ActiveExcuses, ExcuseReason, Excused},
     },
     log_tail,
-    spec::{Installed, SystemFile, machines::Machines, steps::Action, terms::Notice},
+    spec::{Installed, SystemFile, faults::LINK_FAULTS, machines::Machines, steps::Action, terms::Notice},
 };
 
 /// How often, in simulated time, the run polls for changes that cause no event, such as a new line in a log file, a
@@ -68,6 +69,8 @@ pub struct Core<'a> {
     pub obligations: ObligationTracker,
     /// The details that are needed after the run to explain or shrink its failure.
     pub journal: Journal,
+    /// The events that invariants read after the run.
+    pub event_feed: EventFeed,
     /// The callbacks of a recording run, which see each event from the fault phase on. `None` in any other run.
     pub observer: Option<Observer<'a>>,
     /// Whether programs wait after each output until the run has read it.
@@ -109,6 +112,10 @@ struct Starts {
     count: u32,
     /// Whether the latest start ran the release from the node's `upgrade` key.
     is_upgraded: bool,
+    /// The position of the `failpoint` step whose point the latest start got.
+    failpoint_step: Option<usize>,
+    /// Whether that point has used up its hits.
+    is_failpoint_spent: bool,
 }
 
 impl<'a> Core<'a> {
@@ -136,6 +143,7 @@ impl<'a> Core<'a> {
             recorder,
             obligations: ObligationTracker::new(system),
             journal: Journal::new(is_for_report),
+            event_feed: EventFeed::new(!system.operator.event_invariants.is_empty()),
             observer: None,
             watches_all_output: false,
             phase: Phase::Start,
@@ -316,6 +324,12 @@ impl Core<'_> {
         self.step_hosts.get(&position).copied()
     }
 
+    /// Returns the node that the fault of the step at `position` hit, or `None` for a fault of links.
+    pub fn fault_node(&self, position: usize) -> Option<usize> {
+        let is_on_links = LINK_FAULTS.contains(&self.plan.steps[position].action.step_kind());
+        self.affected_node(position).filter(|_| !is_on_links)
+    }
+
     /// Whether the step at `position` has run and had an effect.
     pub fn took_effect(&self, position: usize) -> bool {
         self.effective_steps.iter().any(|(effective, _)| *effective == position)
@@ -392,6 +406,24 @@ impl Core<'_> {
     /// Whether the latest start of the node's server ran the release from its `upgrade` key.
     pub fn is_upgraded(&self, node: usize) -> bool {
         self.starts[node].is_upgraded
+    }
+
+    /// Returns the position of the `failpoint` step whose point the latest start of a machine's server got.
+    pub fn failpoint_step(&self, host: usize) -> Option<usize> {
+        self.starts.get(host)?.failpoint_step
+    }
+
+    pub fn set_failpoint_step(&mut self, node: usize, position: Option<usize>) {
+        self.starts[node].failpoint_step = position;
+    }
+
+    /// Whether the failpoint of a node's server has used up its hits.
+    pub fn is_failpoint_spent(&self, node: usize) -> bool {
+        self.starts[node].is_failpoint_spent
+    }
+
+    pub fn mark_failpoint_spent(&mut self, node: usize) {
+        self.starts[node].is_failpoint_spent = true;
     }
 
     /// Returns the lineage (the executables of a process and its ancestors) of each process that was running when a
@@ -483,7 +515,8 @@ impl Core<'_> {
     pub fn record_simulator_event(&mut self, node: usize, event: SimulatorEvent) {
         if let SimulatorEvent::ProcessStarted { release } = &event {
             // The initial release has no name.
-            self.starts[node] = Starts { count: self.start_count(node) + 1, is_upgraded: !release.is_empty() };
+            self.starts[node] =
+                Starts { count: self.start_count(node) + 1, is_upgraded: !release.is_empty(), ..Starts::default() };
         }
         let now_ns = self.now_ns();
         self.record(node, now_ns, Body::Simulator(event));
@@ -513,6 +546,7 @@ impl Core<'_> {
         self.obligations.observe(host, &body, faults_began);
         self.excuses.observe(host as NodeId, &body);
         self.journal.record(host, stamp, &body);
+        self.event_feed.observe(host, time_ns, &body);
 
         // Only nodes restart. Any other machine counts as started once.
         let start_count = self.starts.get(host).map_or(1, |starts| starts.count);

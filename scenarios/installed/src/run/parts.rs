@@ -12,6 +12,9 @@
 //! | `forks` | starts Python scripts by forking an interpreter that is already running |
 //! | `logs` | reads program output and log files, looks for forbidden texts, and limits their size |
 //! | `faults` | tracks the active faults, such as partitions, and applies them to the cluster |
+//! | `failpoints` | passes a step's failpoint to a server, and recognises the panics that it causes |
+//! | `addresses` | gives machines new addresses |
+//! | `sanitizers` | turns off the leak check of sanitizers |
 //! | `delays` | delays and stalls threads, as a busy host would |
 //! | `computations` | notices when a thread is killed in what may be an endless loop |
 //! | `sweep` | saves the disk histories at `sweep` steps, and picks the times of the power losses to try |
@@ -29,6 +32,7 @@
 //! | `invariants` | runs the invariants' commands in the background during the fault phase |
 //! | `assertions` | handles the messages that programs send through the Antithesis SDKs |
 
+pub mod addresses;
 pub mod admin_attempts;
 pub mod assertions;
 pub mod breakpoints;
@@ -39,6 +43,7 @@ pub mod computations;
 pub mod containers;
 pub mod delays;
 pub mod disks;
+pub mod failpoints;
 pub mod faults;
 mod forks;
 pub mod invariants;
@@ -47,6 +52,7 @@ pub mod missing_files;
 pub mod operator;
 pub mod pairs;
 pub mod programs;
+pub mod sanitizers;
 pub mod servers;
 pub mod successes;
 pub mod sweep;

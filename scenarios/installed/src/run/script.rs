@@ -26,11 +26,13 @@
 //! | `search_coverage` | reports which of the search's targets a run reached |
 //! | `requests` | sends the script's own requests, such as final reads, to a client |
 //! | `invariants` | queries the invariants while no fault is active |
+//! | `event_invariants` | passes the events to the invariants that read them, after the run |
 //! | `costs` | counts messages, disk calls and system calls |
 
 mod costs;
 mod early_end;
 pub mod endless_loops;
+pub mod event_invariants;
 pub mod evidence;
 mod fault_phase;
 mod invariants;
@@ -61,7 +63,7 @@ use super::{
 
 pub use self::{
     early_end::closing_steps_start,
-    start::{PYTHON_MODULE, SETUP_TIMEOUT, start_all},
+    start::{FULL_PYTHON_MODULE, PYTHON_MODULE_FILE, SETUP_TIMEOUT, start_all},
 };
 
 /// The inputs of a run that are not part of its plan.

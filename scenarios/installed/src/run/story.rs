@@ -38,8 +38,15 @@ use crate::{
 const FAULTS_SHOWN_MAX: usize = 6;
 
 /// The kinds of steps that terminate a process, so that it loses what it had in memory.
-const TERMINATING_STEPS: [StepKind; 5] =
-    [StepKind::Kill, StepKind::PowerLoss, StepKind::Restart, StepKind::KillProcess, StepKind::Upgrade];
+const TERMINATING_STEPS: [StepKind; 7] = [
+    StepKind::Kill,
+    StepKind::PowerLoss,
+    StepKind::Restart,
+    StepKind::KillProcess,
+    StepKind::Upgrade,
+    StepKind::Failpoint,
+    StepKind::NewAddress,
+];
 
 /// One line in the section of a failure report that tells what happened to a lost or duplicated item, such as a key's
 /// value.

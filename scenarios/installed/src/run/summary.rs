@@ -15,7 +15,7 @@ use crate::{
     check,
     spec::{
         SystemFile,
-        terms::{self, ExcuseTerm},
+        terms::{self, CoverageGap, ExcuseTerm},
     },
 };
 
@@ -34,6 +34,13 @@ pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
     rows.extend(tallies.into_iter().map(|tally| (Row::Checked(tally.check.to_string()), tally.reached)));
     rows.extend(world.core().excuse_and_gap_counts().iter().map(|(row, count)| (row.clone(), *count)));
     rows.extend(world.assertions().rows());
+    rows.extend(world.faults().lone_holds().map(|position| (Row::HeldAlone(position + 1), 1)));
+
+    let refusals = world.cluster().refusals();
+    rows.extend(refusals.names().map(|name| (Row::Gap(CoverageGap::Refused.with(&[name])), 1)));
+    if refusals.has_leak_check {
+        rows.push((Row::Gap(CoverageGap::Leaks.into()), 1));
+    }
 
     let sweep_states = world.sweep().passed_states();
     if sweep_states > 0 {

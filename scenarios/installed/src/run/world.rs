@@ -17,6 +17,7 @@
 //! | `steps` | executes the plan's steps |
 //! | `targets` | resolves the machine that a step targets |
 //! | `damage` | the `damage` step, which corrupts a file |
+//! | `failpoints` | the `failpoint` step, which restarts a server with a failpoint and without it |
 //! | `withheld` | reports the failures that did not end the run |
 //! | `enter` | runs the user's commands for `reenact enter` |
 
@@ -27,6 +28,7 @@ pub mod damage;
 pub mod data;
 mod dispatch;
 pub mod enter;
+mod failpoints;
 mod phases;
 mod records;
 pub mod steps;
@@ -51,6 +53,7 @@ use self::workload::WorkloadStates;
 use super::{
     core::{BACKGROUND_POLL_INTERVAL, CommandError, Core, Phase, Stop, Task, fail},
     parts::{
+        addresses::Addresses,
         admin_attempts::AdminAttempts,
         assertions::Assertions,
         breakpoints::FunctionWatcher,
@@ -65,6 +68,7 @@ use super::{
         operator::Operator,
         pairs::{Activity, PairCoverage},
         programs::{Owner, Programs},
+        sanitizers,
         servers::{self, Servers},
         sweep::Sweep,
         traffic::Traffic,
@@ -114,6 +118,7 @@ pub struct World<'a> {
     programs: Programs,
     logs: Logs,
     faults: Faults,
+    addresses: Addresses,
     /// The thread delays that the plan injects.
     delays: Delays,
     /// The crash points that the plan's `sweep` steps chose, at which power losses are tested after the run.
@@ -158,6 +163,7 @@ impl<'a> World<'a> {
         }
 
         let mut cluster = create_cluster(&machines)?;
+        sanitizers::write_options_file().or_else(|error| fail("files", error.to_string()))?;
         let (containers, gaps) = images
             .install(machines.names(), machines.system, &mut cluster)
             .or_else(|error| fail("images", error.to_string()))?;
@@ -185,6 +191,7 @@ impl<'a> World<'a> {
             has_slow_clock: false,
             logs: Logs::default(),
             faults: Faults::default(),
+            addresses: Addresses::default(),
             clients: Clients::default(),
             operator: Operator::default(),
             admin_attempts: AdminAttempts::default(),
@@ -284,6 +291,7 @@ impl<'a> World<'a> {
             Task::Step(position) => steps::execute(self, position)?,
             Task::AwaitTimeout(position) => steps::time_out_await(&self.core, position),
             Task::EndFault(position) => self.faults.end(&mut self.core, position),
+            Task::ClearFailpoint(node) => failpoints::clear(self, node),
             Task::StartServer(node) => {
                 self.start_server(node)?;
                 self.note_activity(Activity::Return);
@@ -440,6 +448,7 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
         date_ns += plan.knobs.get(knobs::CLOCK_START).0;
     }
     cluster.set_date(date_ns);
+    cluster.set_cpus(plan.knobs.get(knobs::CPUS) as u32, machines.system.nodes.len())?;
     for name in machines.names() {
         cluster.host(name)?;
     }
@@ -495,5 +504,9 @@ fn enable_name_server(machines: &mut Machines<'_>, cluster: &mut Cluster) -> Res
         services.extend(node.srv_records.iter().map(|(name, port)| (name.clone(), host, *port)));
     }
     machines.addresses = Some(machines.nodes().map(|node| cluster.address(node as HostId)).collect());
-    Ok(cluster.serve_names(&services)?)
+    cluster.serve_names(&services)?;
+    for node in machines.nodes().filter(|node| machines.system.nodes[*node].has_dynamic_address) {
+        cluster.make_address_dynamic(node as HostId)?;
+    }
+    Ok(())
 }

@@ -6,7 +6,7 @@
 use harness::{Plan, Stream, plan::Nanos};
 use machine::kernel::delays::SECOND_LEAD_NS;
 
-use crate::spec::{Installed, knobs, test::Test};
+use crate::spec::{Installed, knobs, steps::StepKind, test::Test};
 
 /// How one seed of `reenact test` delays threads. Durations are given as divisors of the `--delay` option.
 #[derive(Clone, Copy)]
@@ -70,11 +70,11 @@ const NODE_DELAYS: [Nanos; 3] = [Nanos::millis(2), Nanos::millis(20), Nanos::mil
 /// than a request takes, so that another client's request can run during the stall.
 const NODE_STALLS: [Nanos; 3] = [Nanos::millis(2), Nanos::millis(5), Nanos::millis(20)];
 
-/// The number of worker threads that Go and tokio use in servers whose threads stall. With a single thread, a stall
-/// would stop all of their tasks.
-const NODE_WORKER_THREADS: u64 = 4;
+/// The number of CPUs of a server whose threads are held or stalled. Pools are sized by it, and a hold would stop all
+/// tasks of a pool with one thread.
+pub const NODE_WORKER_THREADS: u64 = 4;
 
-/// Only one in this many plans with stalls gets [`NODE_WORKER_THREADS`], because they double the cost of a Go server.
+/// Only one in this many plans with stalls lets Go use that many threads, because they double the cost of its servers.
 const PLANS_PER_WORKER_THREADS_PLAN: u64 = 4;
 
 /// In one out of three plans, sets the knobs that delay server threads after system calls, as on a busy host.
@@ -100,6 +100,14 @@ pub fn generate_node_stalls(plan: &mut Plan<Installed>, stream: &mut Stream, fol
     plan.knobs.set(knobs::STALL, *stream.pick(stalls).expect("the list is not empty"));
     if !follows_recording && stream.ratio(1, PLANS_PER_WORKER_THREADS_PLAN) {
         plan.knobs.set(knobs::TEST_THREADS, NODE_WORKER_THREADS);
+    }
+}
+
+/// Gives the nodes several CPUs if the finished plan holds or stalls their threads.
+pub fn set_cpus_for_races(plan: &mut Plan<Installed>) {
+    let has_holds = plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Hold);
+    if has_holds || plan.knobs.get(knobs::STALL) > Nanos::ZERO {
+        plan.knobs.set(knobs::CPUS, NODE_WORKER_THREADS);
     }
 }
 

@@ -40,6 +40,8 @@ pub enum Family {
     Lag,
     /// An admin table stays open while others run, and a fault hits one of them.
     Overlap,
+    /// Turns on the failpoints that nodes list, and moves those with dynamic addresses.
+    DeclaredFaults,
 }
 
 /// One row of [`FAMILIES`]: when a plan family (a strategy for generating plans) is used, and how it generates a plan.
@@ -120,7 +122,7 @@ pub enum ChoicePolicy<'a> {
 }
 
 /// The strategies for generating random plans, each with its share of the seeds, its requirements and its generator.
-pub const FAMILIES: [FamilyDefinition; 10] = [
+pub const FAMILIES: [FamilyDefinition; 11] = [
     FamilyDefinition {
         family: Family::LongRounds,
         slots: Slots {
@@ -209,7 +211,7 @@ pub const FAMILIES: [FamilyDefinition; 10] = [
         choices: |_| ChoicePolicy::FewestMachines,
         add_steps: |builder, plan, _| builder.add_full_log_steps(plan),
     },
-    // The two shapes have no slots, because `turns` inserts their seeds between the others.
+    // The remaining families have no slots, because `turns` inserts their seeds between the others.
     FamilyDefinition {
         family: Family::Lag,
         slots: NO_SLOTS,
@@ -225,6 +227,15 @@ pub const FAMILIES: [FamilyDefinition; 10] = [
         is_available: |builder, subject| has_shapes(builder, subject) && !builder.runnable_commands().is_empty(),
         choices: |_| ChoicePolicy::MostMachines,
         add_steps: |builder, plan, turn| builder.add_shape_steps(plan, harness::shapes::overlap, turn),
+    },
+    FamilyDefinition {
+        family: Family::DeclaredFaults,
+        slots: NO_SLOTS,
+        is_available: |builder, subject| {
+            subject.is_none() && (builder.allows(StepKind::Failpoint) || builder.allows(StepKind::NewAddress))
+        },
+        choices: |_| ChoicePolicy::MostMachines,
+        add_steps: |builder, _, turn| builder.add_declared_fault_steps(turn.number),
     },
 ];
 

@@ -54,6 +54,11 @@ impl PlanBuilder<'_> {
                 Action::DiskFault { node, kind, skip, count }
             }
             StepKind::DiskFull => Action::DiskFull { node, lasting },
+            StepKind::Failpoint => self.random_failpoint_action(node, lasting),
+            StepKind::NewAddress => {
+                let (node, _) = self.opted_in_target(kind, node);
+                Action::NewAddress { node, down: lasting, reuses: self.stream.ratio(1, 2) }
+            }
             StepKind::Damage | StepKind::Admin | StepKind::Sweep => {
                 unreachable!("these steps need more than a machine")
             }

@@ -329,7 +329,10 @@ impl Variant {
     /// Performs a single recording run that puts the system into each of `situations` in order, and extracts the
     /// targets for faults from its events.
     fn record_in_one_run(&self, situations: &[Situation], group: SituationGroup, purpose: Purpose) -> GroupRecord {
-        let RecordingPlan { plan, spans, check_step } = RecordingPlan::new(&self.system, situations, group);
+        let RecordingPlan { mut plan, spans, check_step } = RecordingPlan::new(&self.system, situations, group);
+        if matches!(purpose, Purpose::RecordingFunctions) {
+            plan.knobs.set(knobs::CPUS, super::delays::NODE_WORKER_THREADS);
+        }
         let recording = recording::record(&plan, purpose);
 
         let unfinished_spans = spans.iter().filter(|span| !recording.took_effect(span.last_step));

@@ -14,6 +14,7 @@
 //! | `steps` | the steps around a round's fault, and the steps for crashes |
 //! | `failed_calls` | the steps that make a call fail |
 //! | `holds` | the steps that suspend a thread, and those that run in the meantime |
+//! | `queued_holds` | the holds that begin when the competing request is already waiting |
 //! | `coverage` | the evidence rows from which the summary computes how many points were hit |
 
 mod aims;
@@ -21,6 +22,7 @@ mod coverage;
 mod failed_calls;
 mod first_pass;
 mod holds;
+mod queued_holds;
 mod steps;
 
 use harness::{Plan, evidence::Row, plan::Nanos};

@@ -44,6 +44,10 @@ const OPEN_SLOTS_CYCLE: Cycle = Cycle { length: 24, slots: |slots| slots.open };
 
 /// The order of the shapes, which get every third seed of a cluster. Long and short rounds have overlaps, too.
 const SHAPES: [Family; 4] = [Family::Lag, Family::Lag, Family::Overlap, Family::Lag];
+const SEEDS_BETWEEN_SHAPES: usize = 2;
+
+/// Every fifth seed goes to the failpoints and dynamic addresses of a system that has any.
+const SEEDS_BETWEEN_DECLARED_FAULTS: usize = 4;
 
 /// A system with at least this many `[admin.NAME]` tables gives more of its seeds to short rounds, which work through
 /// the crash points of each table. It also gets tours, because rounds would rarely reach a given pair of tables.
@@ -237,11 +241,17 @@ impl PlanBuilder<'_> {
         if !self.system.searches_with(SearchPart::Rounds) && has_other_family {
             sequence.retain(|family| *family != Family::UnaimedRounds);
         }
-        if focus.is_from_user || !is_available(Family::Lag) {
+        if focus.is_from_user {
             return sequence;
         }
-        let shapes = SHAPES.map(|family| if is_available(family) { family } else { Family::Lag });
-        with_shapes(&sequence, shapes)
+        if is_available(Family::Lag) {
+            let shapes = SHAPES.map(|family| if is_available(family) { family } else { Family::Lag });
+            sequence = with_inserted(&sequence, SEEDS_BETWEEN_SHAPES, &shapes);
+        }
+        if is_available(Family::DeclaredFaults) {
+            sequence = with_inserted(&sequence, SEEDS_BETWEEN_DECLARED_FAULTS, &[Family::DeclaredFaults]);
+        }
+        sequence
     }
 
     /// Whether plans can take one machine after another out of the cluster. That requires several machines, and a fault
@@ -253,11 +263,11 @@ impl PlanBuilder<'_> {
     }
 }
 
-/// Inserts one of `shapes` after every two families. The result ends where both sequences repeat.
-fn with_shapes(sequence: &[Family], shapes: [Family; SHAPES.len()]) -> Vec<Family> {
-    let repeated = sequence.repeat(2 * shapes.len());
-    let groups = repeated.chunks(2).zip(shapes.into_iter().cycle());
-    groups.flat_map(|(others, shape)| others.iter().copied().chain([shape])).collect()
+/// Inserts the next of `inserted` after every `distance` families. The result ends where both sequences repeat.
+fn with_inserted(sequence: &[Family], distance: usize, inserted: &[Family]) -> Vec<Family> {
+    let repeated = sequence.repeat(distance * inserted.len());
+    let groups = repeated.chunks(distance).zip(inserted.iter().cycle());
+    groups.flat_map(|(others, family)| others.iter().chain([family]).copied()).collect()
 }
 
 #[cfg(test)]
@@ -275,6 +285,7 @@ mod tests {
             Some(Family::Rotation) => 'L',
             Some(Family::Sweep) => 'S',
             Some(Family::Tour) => 'T',
+            Some(Family::DeclaredFaults) => 'X',
             Some(Family::Damage) => 'D',
             Some(Family::FullLogs) => 'F',
             Some(Family::Lag) => 'G',
@@ -300,7 +311,7 @@ mod tests {
             assert_eq!(claimed, expected.replace('.', "").len(), "a position of {expected} has two families");
         }
         assert_eq!(abbreviate(DEFAULT_CYCLE.full_sequence().into_iter().take(9).map(Some)), "BARSAARAD");
-        let cluster = with_shapes(&ADMINS_CYCLE.full_sequence(), SHAPES);
+        let cluster = with_inserted(&ADMINS_CYCLE.full_sequence(), SEEDS_BETWEEN_SHAPES, &SHAPES);
         assert_eq!(abbreviate(cluster.into_iter().take(12).map(Some)), "BAGRAGRSOLAG");
     }
 }

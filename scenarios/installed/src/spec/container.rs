@@ -113,7 +113,11 @@ impl Container {
     /// rejects any other container key in that case.
     pub fn read(table: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(image) = table.optional::<String>("image")? else {
-            return match IMAGE_ONLY_KEYS.iter().find_map(|key| table.spot(key)) {
+            let mut spots = IMAGE_ONLY_KEYS.iter().filter_map(|key| table.spot(key));
+            return match spots.find(|spot| spot.key != "address" || !has_dynamic_address(table)) {
+                Some(spot) if spot.key == "address" => {
+                    Err(spot.wrong_value("write `dynamic`; a fixed address needs `image`"))
+                }
                 Some(spot) => Err(spot.error(Problem::Conflict(format!("`{}` needs `image`", spot.key)))),
                 None => Ok(None),
             };
@@ -175,15 +179,20 @@ pub fn is_valid_hostname(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
+/// Whether the table lets its machines return with new addresses.
+pub fn has_dynamic_address(table: &Fields<'_, '_>) -> bool {
+    table.spot("address").is_some_and(|spot| spot.text("") == Ok("dynamic"))
+}
+
 /// Parses the `address` key, a fixed IPv4 address. It must be an ordinary unicast address, and the table must not have
 /// a `count`, because machines cannot share it.
 fn read_address(table: &Fields<'_, '_>) -> Result<Option<Ipv4Addr>, PlanError> {
-    let Some(spot) = table.spot("address") else { return Ok(None) };
+    let Some(spot) = table.spot("address").filter(|_| !has_dynamic_address(table)) else { return Ok(None) };
     // The addresses from 224.0.0.0 on are multicast or reserved.
     let is_unicast = |ip: Ipv4Addr| !(ip.is_loopback() || ip.is_unspecified() || ip.octets()[0] >= 224);
     match spot.text("an address")?.parse() {
         Ok(address) if is_unicast(address) && table.spot("count").is_none() => Ok(Some(address)),
-        _ => Err(spot.wrong_value("expected an address such as 10.5.0.2, for one machine")),
+        _ => Err(spot.wrong_value("expected `dynamic`, or an address such as 10.5.0.2, for one machine")),
     }
 }
 

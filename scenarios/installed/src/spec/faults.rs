@@ -6,7 +6,7 @@
 use harness::system::Setup as _;
 use machine::disk::DiskModel;
 
-use super::{SystemFile, settings::SearchPart, steps::StepKind};
+use super::{Node, SystemFile, settings::SearchPart, steps::StepKind};
 
 /// The faults that random plans inject only if the `faults` key lists them. Few programs guarantee to survive these.
 const OPT_IN_FAULTS: [StepKind; 3] = [StepKind::DiskFault, StepKind::DiskFull, StepKind::KillProcess];
@@ -36,11 +36,24 @@ pub fn applicable_faults(system: &SystemFile) -> Vec<StepKind> {
         StepKind::Isolate if is_listed_in_faults(system, StepKind::Partition) => true,
         StepKind::Sweep if is_listed_in_faults(system, StepKind::PowerLoss) => true,
         StepKind::Damage => system.data_nodes().len() > 2 && system.nodes.iter().any(|node| !node.damage.is_empty()),
+        StepKind::Failpoint | StepKind::NewAddress => {
+            system.members().any(|node| has_opted_in(&system.nodes[node], *kind))
+        }
 
         kind if system.limits.faults.is_empty() => !OPT_IN_FAULTS.contains(&kind),
         kind => is_listed_in_faults(system, kind),
     };
     StepKind::ALL.iter().copied().filter(applies).collect()
+}
+
+/// Whether a node has the key that lets random plans inject `failpoint` or `new-address` steps. It does not need one
+/// for any other kind.
+pub fn has_opted_in(node: &Node, kind: StepKind) -> bool {
+    match kind {
+        StepKind::Failpoint => !node.failpoints.is_empty() && !node.is_kept_up,
+        StepKind::NewAddress => node.has_dynamic_address && !node.is_kept_up,
+        _ => true,
+    }
 }
 
 /// Returns the kinds of fault and admin steps that a large campaign is expected to generate for this system.

@@ -125,6 +125,11 @@ pub fn verifies_shuffles(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_7_0_KERNEL
 }
 
+/// Whether programs get the variable that turns off LeakSanitizer.
+pub fn skips_leak_checks(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) >= Fix::NoLeakCheck.version()
+}
+
 /// Whether a check repeats its `dump` and `ready` commands only for the machines that have not answered correctly.
 pub fn has_partial_retries(plan_knobs: &Knobs) -> bool {
     version(plan_knobs) > RELEASE_0_6_0_KERNEL

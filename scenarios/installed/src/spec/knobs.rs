@@ -124,6 +124,9 @@ knobs_with_usage! {
     /// The number of threads that Go, tokio and the tests of Rust use, in a test and on nodes with stalls.
     TEST_THREADS "test-threads": u64 = 1, 1 => 16,
         is_fault: false, expected_for: [AnyTest];
+    /// The number of CPUs that the programs on nodes see. One thread still runs at a time.
+    CPUS "cpus": u64 = 1, 1 => 8,
+        is_fault: false, expected_for: [NodeDelays];
     /// How long after `date` the clock of a test without servers starts.
     CLOCK_START "clock-start": Nanos = Nanos::ZERO, Nanos::ZERO => DAY,
         is_fault: false, expected_for: [AnyTest];

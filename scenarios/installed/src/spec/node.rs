@@ -3,7 +3,9 @@
 use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 
 use super::{
-    MACHINES_MAX, aliases, choices, container, dns, keys,
+    MACHINES_MAX, aliases, choices, container, dns,
+    failpoints::{self, Failpoint},
+    keys,
     settings::{Login, Restart, StoredData, read_patterns},
     test::{self, Test},
 };
@@ -51,6 +53,10 @@ pub struct Node {
     pub once: Option<String>,
     /// The name and port of each SRV record that points to this machine.
     pub srv_records: Vec<(String, u16)>,
+    /// The failpoints that random plans may turn on, once with each of their actions.
+    pub failpoints: Vec<Failpoint>,
+    /// Whether the machine may return with a new address.
+    pub has_dynamic_address: bool,
 }
 
 /// Parses all `[node.NAME]` tables. `file` is the top-level table, and `table` is its `node` entry.
@@ -153,6 +159,8 @@ impl Node {
             damage: read_patterns(table.spot("damage"))?,
             once: table.optional("once")?,
             srv_records: dns::read_srv_records(table)?,
+            failpoints: failpoints::read_table(table)?,
+            has_dynamic_address: container::has_dynamic_address(table),
         })
     }
 }

@@ -10,7 +10,12 @@ mod keys;
 
 use harness::evidence::Term;
 
-use super::{SystemFile, faults, operations, operator::Property, steps::StepKind, terms::UnmetReason};
+use super::{
+    SystemFile, faults, operations,
+    operator::{EventInvariant, Property},
+    steps::StepKind,
+    terms::UnmetReason,
+};
 
 pub use super::terms::ObligationKind;
 
@@ -70,11 +75,13 @@ impl Obligation {
             ObligationKind::Invariant if self.qualifier == Property::EqualAtRest.as_str() => UnmetReason::NoTwoAnswers,
             ObligationKind::Invariant if self.qualifier == Property::AtMostOne.as_str() => UnmetReason::NoClaim,
             ObligationKind::Invariant if self.qualifier == Property::Survives.as_str() => UnmetReason::NoTwoStates,
+            ObligationKind::Invariant if self.qualifier == EventInvariant::PROPERTY => UnmetReason::NotReached,
             ObligationKind::Invariant => UnmetReason::NoAnswer,
             ObligationKind::Role => UnmetReason::NoMachine,
             ObligationKind::Logs => UnmetReason::NoFile,
             ObligationKind::DamagePattern => UnmetReason::NotSearched,
             ObligationKind::Damage => UnmetReason::NotDamaged,
+            ObligationKind::Failpoint => UnmetReason::NeverOn,
             ObligationKind::Spare => UnmetReason::NotStarted,
             ObligationKind::Upgrade => UnmetReason::NeverReady,
             ObligationKind::Rollback => UnmetReason::NoRollback,
@@ -105,7 +112,13 @@ pub fn declared(system: &SystemFile) -> Vec<Obligation> {
         }
     }
 
+    for invariant in &operator.event_invariants {
+        obligations.push(ObligationKind::Invariant.qualified(&invariant.name, EventInvariant::PROPERTY));
+    }
+
     for node in &system.nodes {
+        obligations
+            .extend(node.failpoints.iter().map(|point| ObligationKind::Failpoint.qualified(&point.name, &node.kind)));
         obligations.extend(node.logs.iter().map(|pattern| ObligationKind::Logs.qualified(pattern, &node.kind)));
         for pattern in &node.damage {
             obligations.push(ObligationKind::DamagePattern.qualified(pattern, &node.kind));

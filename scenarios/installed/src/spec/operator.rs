@@ -57,6 +57,8 @@ pub struct Operator {
     pub invariants: Vec<Invariant>,
     /// The invariants with the `survives` property, whose output is compared across faults.
     pub states: Vec<StateInvariant>,
+    /// The invariants that read the events of a run after its end. They need no machine during the run.
+    pub event_invariants: Vec<EventInvariant>,
     /// The `[workload.operations]` table. Its commands run on the same machine as the admin commands.
     pub operations: Option<operations::OperationsTable>,
 }
@@ -162,6 +164,35 @@ pub struct StateInvariant {
     pub ignore: Vec<String>,
 }
 
+/// An invariant with `property = "events"`: a program that reads a run's events, and names one that breaks its rule.
+#[derive(Clone, Debug)]
+pub struct EventInvariant {
+    pub name: String,
+    pub command: String,
+}
+
+impl EventInvariant {
+    /// The value of the `property` key.
+    pub const PROPERTY: &str = "events";
+
+    /// Parses an `[invariant.NAME]` table. Returns `None` if it has other properties.
+    fn read(spot: &Spot<'_, '_>) -> Result<Option<Self>, PlanError> {
+        let fields = entry_fields(spot, "invariant", "revision")?;
+        let Some(key) = aliases::lookup(&fields, aliases::PROPERTY)? else { return Ok(None) };
+        let properties = choices::one_or_many(key)?;
+        if !properties.iter().all(|property| property.text("") == Ok(Self::PROPERTY)) {
+            return Ok(None);
+        }
+        if let Some(spot) = ["node", "local", "every", "ignore"].into_iter().find_map(|key| fields.spot(key)) {
+            return Err(
+                spot.wrong_value("the command runs once, and reads the events of all machines; remove this key")
+            );
+        }
+        let command = fields.required("command", Some("command = \"python3 leaders.py\""))?;
+        Ok(Some(Self { name: spot.key.to_owned(), command }))
+    }
+}
+
 impl StateInvariant {
     /// Whether the invariant also has `equal-at-rest`, so that all machines must print the same lines.
     pub fn requires_equal_replicas(&self) -> bool {
@@ -214,7 +245,10 @@ impl Operator {
         targets.extend(nodes.iter().filter(|node| node.name != node.kind).map(|node| node.name.clone()));
 
         for spot in named_entries(file, "invariant", &[])? {
-            operator.add_invariant(&spot, &targets)?;
+            match EventInvariant::read(&spot)? {
+                Some(invariant) => operator.event_invariants.push(invariant),
+                None => operator.add_invariant(&spot, &targets)?,
+            }
         }
 
         let reserved: Vec<&str> = targets.iter().map(String::as_str).chain(RELATIVE_TARGETS).collect();
@@ -354,9 +388,12 @@ fn read_invariant(spot: &Spot<'_, '_>, targets: &[String]) -> Result<Invariant, 
 
 /// Parses one value of an invariant's `property` key, such as `never-falls`.
 fn read_property(spot: &Spot<'_, '_>) -> Result<Property, PlanError> {
-    let name = spot.word("property", &PROPERTY_NAMES.map(|(name, _)| name))?;
-    let (_, property) = PROPERTY_NAMES.iter().find(|(known, _)| *known == name).expect("it was just found");
-    Ok(*property)
+    let names = [&PROPERTY_NAMES.map(|(name, _)| name)[..], &[EventInvariant::PROPERTY]].concat();
+    let name = spot.word("property", &names)?;
+    match PROPERTY_NAMES.iter().find(|(known, _)| *known == name) {
+        Some((_, property)) => Ok(*property),
+        None => Err(spot.wrong_value("a command that reads events answers no query; give it a table of its own")),
+    }
 }
 
 /// Parses an `[admin.NAME]` table. `targets` lists the machines, node tables and roles that it may name, and `earlier`

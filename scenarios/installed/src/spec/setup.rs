@@ -11,7 +11,8 @@ use harness::{
 };
 
 use super::{
-    SystemFile, aliases, calls, choices, function_steps, kernel, operator, paths, project_files, repin, secrets, test,
+    SystemFile, aliases, calls, choices, failpoints, function_steps, kernel, operator, paths, project_files, repin,
+    secrets, test,
 };
 
 impl Setup for SystemFile {
@@ -70,6 +71,7 @@ impl Setup for SystemFile {
             }
         }
         calls::validate_steps(steps)?;
+        failpoints::validate_steps(steps)?;
         function_steps::validate_steps(steps)
     }
 

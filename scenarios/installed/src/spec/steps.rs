@@ -68,6 +68,8 @@ harness::closed_list! {
         ReadState = "read-state",
         CompareState = "compare-state",
         FailedCall = "failed-call",
+        Failpoint = "failpoint",
+        NewAddress = "new-address",
     }
 }
 
@@ -332,6 +334,26 @@ harness::actions! {
     CompareState "compare-state", r#"{ after = 1, do = "compare-state" }"# {}
     /// Fails the awaited call as Linux could. A failed sync drops unsynced data, and a write may be short.
     FailedCall "failed-call", r#"{ on = { fact = "calls", call = "sync" }, within = "5s", do = "failed-call" }"# {}
+    /// Restarts a program with one of its fail-rs points turned on, and later without it.
+    Failpoint "failpoint", r#"{ at = "1s", do = "failpoint", node = "server", name = "save", action = "return" }"# {
+        /// The machine.
+        node "node": Target,
+        /// The name in `fail_point!`.
+        name "name": String,
+        /// The action, in the syntax of fail-rs, such as `3*off->1*panic`.
+        action "action": String,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// Kills a machine with `address = "dynamic"`, and restarts it later with a new address under its old name.
+    NewAddress "new-address", r#"{ at = "1s", do = "new-address", node = "server" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long it stays down.
+        down "down": Nanos = Nanos::millis(500),
+        /// Whether it gets the address that another machine gave up last, if there is one.
+        reuses "reuse": bool = false,
+    }
 }
 
 impl Action {
@@ -367,6 +389,8 @@ impl Action {
             | Isolate { node, .. }
             | Stall { node, .. }
             | KillProcess { node, .. }
+            | Failpoint { node, .. }
+            | NewAddress { node, .. }
             | Damage { node, .. }
             | Admin { node: Some(node), .. } => *node = Target::new(machine),
             _ => {}
@@ -379,7 +403,7 @@ impl Action {
     pub fn fault_duration_mut(&mut self) -> Option<&mut Nanos> {
         use Action::*;
         match self {
-            Kill { down, .. } | Restart { down, .. } | PowerLoss { down, .. } => Some(down),
+            Kill { down, .. } | Restart { down, .. } | PowerLoss { down, .. } | NewAddress { down, .. } => Some(down),
             Pause { lasting, .. }
             | Partition { lasting, .. }
             | Cut { lasting, .. }
@@ -387,6 +411,7 @@ impl Action {
             | DiskFull { lasting, .. }
             | Isolate { lasting, .. }
             | Stall { lasting, .. }
+            | Failpoint { lasting, .. }
             | Hold { lasting } => Some(lasting),
             _ => None,
         }
@@ -415,6 +440,8 @@ impl Action {
             | Stall { node, .. }
             | Ask { node }
             | KillProcess { node, .. }
+            | Failpoint { node, .. }
+            | NewAddress { node, .. }
             | Damage { node, .. } => Some(node),
             Admin { node, .. } | Heal { node } | Sweep { node, .. } => node.as_ref(),
             Partition { .. } | Cut { .. } | SlowLink { .. } | Reset { .. } | Forget { .. } | Hold { .. } => None,

@@ -87,6 +87,8 @@ terms! {
         DamagePattern "pattern" "the pattern `{0}` in `damage` of `{1}`",
         /// A file that matches this pattern in a node's `damage` key was corrupted.
         Damage "damage" "damage to `{0}` of `{1}`",
+        /// A program reached this failpoint while it was on, or may have done so unobserved.
+        Failpoint "failpoint" "the failpoint `{0}` of `{1}`",
         /// A spare machine from this node table started.
         Spare "spare" "the spare machine `{0}`",
         /// A machine from this node table became ready after an upgrade.
@@ -142,6 +144,10 @@ terms! {
             "it printed nothing, even after operations; the command must print the state to standard output",
         NoChange "no-change" "no operation changed the state",
         NoClaim "no-claim" "no machine claimed the role while another one was answering",
+        NoEvent "no-event" "it checked no event; compare what it looks for with `replay --log info`",
+        NeverOn "never-on" "no plan turned it on",
+        NeverHit "never-hit"
+            "the program never reached it while it was on; check its name, and that `main` keeps a `FailScenario`",
         NoMachine "no-machine" "no step found a machine with it",
         NoFile "no-file" "no matching file was found",
         NotSearched "not-searched" "no run looked for its files",
@@ -186,6 +192,10 @@ terms! {
     CoverageGap {
         Root "as-root"
             "the programs as root (they fail to start, so they ran as `user`; set `user` to skip that attempt)",
+        Refused "refused" "the code that uses `{0}` (the simulated machine refuses it, so programs did without)",
+        Leaks "leaks" "memory leaks (LeakSanitizer needs `ptrace`, so Reenact turns it off)",
+        UnobservedFailpoint "unobserved-failpoint"
+            "whether `{1}` reached the failpoint `{0}` (build it with symbols, and with the feature `fail/failpoints`)",
         SharedVolume "shared-volume" "lost writes in {0} while another machine that shares it is running",
         ClientEndedEarly "client-ended-early"
             "the effects of faults (the client finished before the first one; add `verify`)",
@@ -277,6 +287,7 @@ terms! {
         Damage "damaged-file" "exits, alarms and refusals of `{0}`: a file was damaged",
         DiskError "disk-error" "an exit of `{0}`: its disk had just failed",
         FailedCall "failed-call" "an exit or an alarm of `{0}`: one of its calls had just failed",
+        InjectedPanic "injected-panic" "an exit or an alarm of `{0}`: one of its failpoints had just panicked",
         Watchdog "watchdog" "an exit of `{0}`: a long hold alone causes it, as it would trip a watchdog",
         RestartPolicy "restart" "an exit of `{0}`: `restart` allows it",
         Joining "joining" "an exit of `{0}`: a procedure started it among faults",

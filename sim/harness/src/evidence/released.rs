@@ -186,6 +186,7 @@ fn legacy_key(system: &AnySystem, row: &Row) -> Option<String> {
         | Row::Notice(_)
         | Row::Varies(..)
         | Row::FinishedInAbsence(..)
+        | Row::HeldAlone(_)
         | Row::Known(_) => {
             return None;
         }

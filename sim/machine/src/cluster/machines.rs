@@ -12,8 +12,11 @@ use super::{Cluster, HostId, Remover, file_names::FileNames, removals::RecentRem
 use crate::{
     DISK, ErrorContext as _, MachineError, attributes,
     disk::{Disk, Timed},
-    kernel::{net, sources::Source, user},
-    root::per_machine::{MachineDirs, WRITABLE_DIRS},
+    kernel::{net, refusals::Refusals, sources::Source, user},
+    root::{
+        cpus,
+        per_machine::{MachineDirs, WRITABLE_DIRS},
+    },
 };
 
 /// The harness's state for one simulated machine.
@@ -141,7 +144,35 @@ impl Cluster {
     pub(super) fn write_boot_info(&mut self, host: HostId) -> Result<(), MachineError> {
         let boot_time_ns = self.memory.net().clocks[host as usize].boot_time_ns();
         let seed = self.source_seed(Source::RandomBytes);
-        self.private_files(host).write_boot_files(seed, boot_time_ns).context("make the files of /proc")
+        self.private_files(host).write_boot_files(seed, boot_time_ns).context("make the files of /proc")?;
+        match self.memory.processor().extra_cpus {
+            0 => Ok(()),
+            extra => cpus::write_proc(&self.private_path(host, "proc"), extra + 1).context("make the files of /proc"),
+        }
+    }
+
+    /// Lets the programs of the first `hosts` machines use 1 to 8 CPUs. Call it once, before adding any machine.
+    #[doc(hidden)]
+    pub fn set_cpus(&mut self, count: u32, hosts: usize) -> Result<(), MachineError> {
+        if count == 1 {
+            return Ok(());
+        }
+        let processor = self.memory.processor();
+        processor.extra_cpus = count - 1;
+        processor.hosts_with_extra_cpus = hosts as u32;
+        cpus::write_sys(count).context("make the files of /sys")
+    }
+
+    /// Returns the number of system calls that a machine's programs have made.
+    #[doc(hidden)]
+    pub fn call_count(&mut self, host: HostId) -> u64 {
+        self.memory.kernel().costs[host as usize].calls
+    }
+
+    /// Returns the features that programs asked for in vain.
+    #[doc(hidden)]
+    pub fn refusals(&mut self) -> Refusals {
+        self.memory.kernel().schedule.refusals
     }
 
     /// Returns the TCP ports on which a machine's programs are listening, in ascending order.

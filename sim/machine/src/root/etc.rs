@@ -196,6 +196,14 @@ pub fn write_hosts_file(lines: &str) -> io::Result<()> {
     fs::write(Path::new(SYNTHETIC_DIR).join("etc/hosts"), format!("{LOOPBACK_HOSTS}{lines}"))
 }
 
+/// Removes the line of one address from the machines' `/etc/hosts`.
+pub(crate) fn remove_from_hosts_file(address: Ipv4Addr) -> io::Result<()> {
+    let path = Path::new(SYNTHETIC_DIR).join("etc/hosts");
+    let prefix = format!("{address} ");
+    let text = fs::read_to_string(&path)?;
+    fs::write(path, String::from_iter(text.split_inclusive('\n').filter(|line| !line.starts_with(&prefix))))
+}
+
 /// Parses the machines' `/etc/hosts`, and returns each IPv4 address with its names.
 pub(crate) fn read_hosts_file() -> io::Result<Vec<(Ipv4Addr, Vec<String>)>> {
     let parse_line = |line: &str| {

@@ -155,7 +155,7 @@ const FIXED_FILES: &[(&str, &str)] = &[
 /// Creates the `/proc` of the machine named `hostname` in the new directory `proc_dir`.
 pub fn build(proc_dir: &Path, hostname: &str) -> io::Result<()> {
     write_files(proc_dir, FIXED_FILES.iter().copied())?;
-    write_files(proc_dir, [("cpuinfo", cpuinfo()), ("sys/kernel/hostname", format!("{hostname}\n"))])?;
+    write_files(proc_dir, [("cpuinfo", cpuinfo(0, 1)), ("sys/kernel/hostname", format!("{hostname}\n"))])?;
     for name in ["1/fd", "1/task"] {
         fs::create_dir(proc_dir.join(name))?;
     }
@@ -226,14 +226,14 @@ pub fn write_boot_files(proc_dir: &Path, seed: u64, boot_time_ns: u64) -> io::Re
     fs::write(proc_dir.join("sys/kernel/random/boot_id"), random::uuid(&mut Random::new(seed)))
 }
 
-/// Returns the contents of `/proc/cpuinfo`: one simulated CPU, without the optional features that the host lacks.
-fn cpuinfo() -> String {
+/// Returns the entry of one of `count` CPUs in `/proc/cpuinfo`, without the optional features that the host lacks.
+pub(super) fn cpuinfo(cpu: u32, count: u32) -> String {
     let features: Vec<_> = processor::features().filter(|(_, is_present)| *is_present).map(|(name, _)| name).collect();
     format!(
-        "processor\t: 0\nvendor_id\t: GenuineIntel\ncpu family\t: 6\nmodel\t\t: 63\nmodel name\t: simulated\n\
-         stepping\t: 2\ncpu MHz\t\t: 3000.000\ncache size\t: 8192 KB\nphysical id\t: 0\nsiblings\t: 1\ncore id\t\t: 0\n\
-         cpu cores\t: 1\nflags\t\t: fpu tsc cx8 cmov clflush mmx fxsr sse sse2 syscall nx rdtscp lm constant_tsc \
-         nonstop_tsc {}\nbogomips\t: 6000.00\ncache_alignment\t: 64\n\n",
+        "processor\t: {cpu}\nvendor_id\t: GenuineIntel\ncpu family\t: 6\nmodel\t\t: 63\nmodel name\t: simulated\n\
+         stepping\t: 2\ncpu MHz\t\t: 3000.000\ncache size\t: 8192 KB\nphysical id\t: 0\nsiblings\t: {count}\n\
+         core id\t\t: {cpu}\ncpu cores\t: {count}\nflags\t\t: fpu tsc cx8 cmov clflush mmx fxsr sse sse2 syscall nx \
+         rdtscp lm constant_tsc nonstop_tsc {}\nbogomips\t: 6000.00\ncache_alignment\t: 64\n\n",
         features.join(" ")
     )
 }

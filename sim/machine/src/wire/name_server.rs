@@ -70,8 +70,11 @@ const BADVERS: u8 = 1;
 /// A compression pointer to the name in the question, which follows the header. Answers use it instead of the name.
 const POINTER_TO_QUESTION: u16 = 0xc000 | HEADER_BYTES as u16;
 
-/// The time for which resolvers may cache a record. It is Docker's value, and no record changes during a run.
+/// The time for which resolvers may cache a record. It is Docker's value.
 const TTL_S: u32 = 600;
+
+/// The same for a machine whose address can change. It is the default of CoreDNS's plugin for Kubernetes.
+const DYNAMIC_TTL_S: u32 = 5;
 
 /// The priority of every SRV record. All have the same, so clients prefer none of a service's targets.
 const SRV_PRIORITY: u16 = 0;
@@ -101,6 +104,13 @@ struct Record {
     record_type: u16,
     /// The value, already encoded for a message.
     data: Vec<u8>,
+    ttl_s: u32,
+}
+
+/// Returns the name of the PTR record for an address.
+fn reverse_name(address: Ipv4Addr) -> String {
+    let [a, b, c, d] = address.octets();
+    format!("{d}.{c}.{b}.{a}.in-addr.arpa")
 }
 
 impl NameServer {
@@ -110,8 +120,19 @@ impl NameServer {
             self.add_record(name, TYPE_A, address.octets().to_vec());
         }
         if let Some(name) = names.first().and_then(|name| encode_name(name)) {
-            let [a, b, c, d] = address.octets();
-            self.add_record(&format!("{d}.{c}.{b}.{a}.in-addr.arpa"), TYPE_PTR, name);
+            self.add_record(&reverse_name(address), TYPE_PTR, name);
+        }
+    }
+
+    /// Points a machine's records to its new address, and gives them a short lifetime.
+    pub fn move_host(&mut self, from: Ipv4Addr, to: Ipv4Addr) {
+        for record in &mut self.records {
+            match record.record_type {
+                TYPE_A if record.data == from.octets() => record.data = to.octets().to_vec(),
+                TYPE_PTR if record.name == reverse_name(from) => record.name = reverse_name(to),
+                _ => continue,
+            }
+            record.ttl_s = DYNAMIC_TTL_S;
         }
     }
 
@@ -130,7 +151,7 @@ impl NameServer {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         let is_same = |known: &Record| known.name == name && known.record_type == record_type && known.data == data;
         if !self.records.iter().any(is_same) {
-            self.records.push(Record { name, record_type, data });
+            self.records.push(Record { name, record_type, data, ttl_s: TTL_S });
         }
     }
 
@@ -234,7 +255,7 @@ impl Record {
     /// Encodes the record for the answer section of a response whose question has the same name.
     fn encode_as_answer(&self) -> Vec<u8> {
         let mut bytes = [POINTER_TO_QUESTION, self.record_type, CLASS_IN].map(u16::to_be_bytes).concat();
-        bytes.extend(TTL_S.to_be_bytes());
+        bytes.extend(self.ttl_s.to_be_bytes());
         bytes.extend((self.data.len() as u16).to_be_bytes());
         bytes.extend(&self.data);
         bytes

@@ -22,7 +22,7 @@ const EVENTS_MAX: u32 = 65_536;
 /// is logged as missing, because the run then leaves the program's `io_uring` code untested.
 pub fn io_uring_setup(task: &mut Task, entries: u32) -> Result {
     record::push(task, Kind::Missing, [__NR_io_uring_setup as u64, entries.into(), 0], &[]);
-    Err(ENOSYS)
+    super::refuse(task, ENOSYS)
 }
 
 /// Returns the size of a completion ring with room for `events` events, including its header, in whole pages.

@@ -3,7 +3,7 @@
 //! The descriptors are real, so most of these calls go to the real kernel. The handlers update the shim's tables of
 //! sockets, epoll instances and timers, and wake the threads that may be waiting for the effect of the call.
 
-use super::{net, polls, report_missing, timers};
+use super::{direct_io, net, polls, report_missing, timers};
 use crate::{kernel::net::Protocol, prelude::*};
 
 /// Closes the real descriptor, and removes it from the shim's tables. Wakes the threads that may be waiting for the
@@ -82,6 +82,11 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
             waits::retry(task, NO_TIMEOUT, &[Err(EAGAIN), Err(EACCES)], attempt)
         }
         F_DUPFD | F_DUPFD_CLOEXEC if task.has_fix(Fix::TimerDetails) => dup(task, fd),
+        F_GETFL | F_SETFL if task.has_fix(Fix::DirectIo) => {
+            task.schedule().changed_without_readiness();
+            let flags = lock.address() as u32;
+            if command == F_GETFL { direct_io::status_flags(fd) } else { direct_io::set_status_flags(task, fd, flags) }
+        }
         // Duplicates, flags and non-blocking locks.
         F_DUPFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK | F_DUPFD_CLOEXEC => {
             task.schedule().changed_without_readiness();
@@ -120,7 +125,11 @@ pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Resul
             None => task.forward(),
         },
         SIOCATMARK if task.has_fix(Fix::UrgentData) => task.forward(),
-        FIONREAD | FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
+        FIONREAD => match net::urgent::bytes_before_mark(task, fd) {
+            Some(count) => argument.store(count as i32).map(|()| 0),
+            None => task.forward(),
+        },
+        FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
         // This asks for a signal when the descriptor is ready. nginx requests that, but does not use it.
         FIOASYNC => Ok(0),
         // No descriptor is a terminal.

@@ -34,7 +34,7 @@ pub mod proc_net;
 mod reconnect;
 mod send_options;
 mod streams;
-mod urgent;
+pub mod urgent;
 
 use self::message_reports::{Direction, report_message};
 use super::users::EFFECTIVE;

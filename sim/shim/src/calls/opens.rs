@@ -4,7 +4,8 @@
 //! permissions, generate the changing files in `/proc`, keep FIFOs from blocking, and record the creation or truncation
 //! of a file on the simulated disk.
 
-use super::{directories::DiskEntry, net, overlays, permissions, proc, space, statfs, syncs};
+use super::{direct_io, directories::DiskEntry, net, overlays, permissions, proc, space, statfs, syncs};
+use crate::kernel::refusals::SANITIZER_OPTIONS;
 use crate::prelude::*;
 
 pub fn open(task: &mut Task, path: Ptr<u8>, flags: u32, mode: u32) -> Result<Fd> {
@@ -38,9 +39,10 @@ fn required_access(flags: u32) -> u32 {
 
 /// Does the work of `openat` after the permission check: handles the special paths, or opens the real file and records
 /// the effects.
-fn open_permitted(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<Fd> {
+fn open_permitted(task: &mut Task, path: Path, flags: u32, mode: u32) -> Result<Fd> {
     if flags & __O_TMPFILE != 0 {
         // The disk model needs a name for every file. Programs fall back to creating a named one.
+        task.schedule().refusals.has_unnamed_files = true;
         return Err(EOPNOTSUPP);
     }
 
@@ -49,6 +51,9 @@ fn open_permitted(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Res
     if text == b"/dev/tty" {
         // No process has a terminal.
         return Err(ENXIO);
+    }
+    if text == SANITIZER_OPTIONS.as_bytes() {
+        task.schedule().refusals.has_leak_check = true;
     }
     if let Some(result) = net::proc_net::open(task, text).or_else(|| proc::open(task, path, text, flags)) {
         return result.inspect(|fd| proc::apply_open_flags(task, *fd, flags));
@@ -66,13 +71,7 @@ fn open_permitted(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Res
         }
     }
 
-    let mut opened = real::open(path.directory, path.text, flags, mode);
-    if opened == Err(EINVAL) && flags & O_DIRECT != 0 {
-        // The real file system may not support `O_DIRECT`.
-        flags &= !O_DIRECT;
-        opened = real::open(path.directory, path.text, flags, mode);
-    }
-    let fd = opened?;
+    let fd = direct_io::open(task, path, flags, mode)?;
     if flags & O_PATH == 0 {
         call_log::note_opened(task, fd, text);
     }
@@ -84,7 +83,6 @@ fn open_permitted(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Res
     if may_modify && (before.is_none() || flags & O_TRUNC != 0) {
         overlays::touch(task, || real::fstat(fd));
     }
-    task.kernel.has_direct_files |= flags & O_DIRECT != 0;
 
     if (may_modify || task.kernel.has_write_errors)
         && let Some(after) = record::on_disk(task, real::fstat(fd))

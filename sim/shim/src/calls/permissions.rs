@@ -116,22 +116,45 @@ pub fn record_mode_and_owner(task: &mut Task, stat: &Stat) {
 }
 
 pub fn chown(task: &mut Task, path: Ptr<u8>, user: u32, group: u32) -> Result<()> {
-    change_owner(task, &Path::cwd(path).stat(0)?, [user, group])
+    fchownat(task, Path::cwd(path), user, group, Flags(0))
 }
 
 pub fn lchown(task: &mut Task, path: Ptr<u8>, user: u32, group: u32) -> Result<()> {
-    change_owner(task, &Path::cwd(path).stat(AT_SYMLINK_NOFOLLOW)?, [user, group])
+    fchownat(task, Path::cwd(path), user, group, Flags(AT_SYMLINK_NOFOLLOW))
 }
 
 pub fn fchown(task: &mut Task, fd: Fd, user: u32, group: u32) -> Result<()> {
-    change_owner(task, &real::fstat(fd)?, [user, group])
+    let stat = real::fstat(fd)?;
+    change_owner(task, &stat, [user, group])?;
+    clear_set_id_bits(task, &stat, fd, c"", AT_EMPTY_PATH)
 }
 
 /// The flags that `fchownat` accepts.
 const FCHOWNAT_FLAGS: u32 = AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH;
 
 pub fn fchownat(task: &mut Task, path: Path, user: u32, group: u32, Flags(flags): Flags<FCHOWNAT_FLAGS>) -> Result<()> {
-    change_owner(task, &path.stat(flags)?, [user, group])
+    let stat = path.stat(flags)?;
+    change_owner(task, &stat, [user, group])?;
+    clear_set_id_bits(task, &stat, path.directory, path.text, flags)
+}
+
+/// Lets the real kernel clear the set-user-ID and set-group-ID bits that any `chown` of this file clears.
+fn clear_set_id_bits(
+    task: &mut Task,
+    stat: &Stat,
+    directory: Fd,
+    path: impl Pathname + Copy,
+    flags: u32,
+) -> Result<()> {
+    if stat.st_mode & (S_ISUID | S_ISGID) == 0 || !task.has_fix(Fix::ChownClearsBits) {
+        return Ok(());
+    }
+    real::fchownat(directory, path, UNCHANGED, UNCHANGED, flags)?;
+    let after = real::stat(directory, path, flags)?;
+    if after.st_mode != stat.st_mode && record::is_on_disk(task, stat) {
+        record_mode_and_owner(task, &after);
+    }
+    Ok(())
 }
 
 /// Implements the `chown` family in the model, without a real call. Either id in `requested` may be [`UNCHANGED`].

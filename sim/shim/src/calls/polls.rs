@@ -4,7 +4,7 @@
 //! between attempts. It also tells the scheduler which sockets the process polls, so that the scheduler can skip the
 //! thread while none of them can have become ready; see `kernel::pollers`.
 
-use super::net;
+use super::{net, timers};
 use crate::{kernel::schedule::Key, prelude::*};
 
 /// Repeats the non-blocking real call `attempt` until it finds a ready descriptor, fails, or the simulated time reaches
@@ -12,12 +12,18 @@ use crate::{kernel::schedule::Key, prelude::*};
 ///
 /// With the `key` of a socket, only a change to that socket causes another attempt. With [`Key::NONE`], any change on
 /// the machine may.
-fn poll_until_ready(task: &mut Task, key: Key, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
+fn poll_until_ready(
+    task: &mut Task,
+    key: Key,
+    until_ns: u64,
+    mask: Ptr<u64>,
+    attempt: impl Fn(&Task) -> Result,
+) -> Result {
     let attempt = |task: &mut Task| {
         if key == Key::NONE {
             task.schedule().mark_poller_idle();
         }
-        attempt()
+        attempt(task)
     };
     let limits = (until_ns, OnSignal::Interrupt);
     let result = delivery::with_mask(task, mask, |task| waits::retry_on(task, key, limits, &[Ok(0)], attempt));
@@ -46,7 +52,24 @@ fn wait_for_pollfds(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, until_ns:
             register_polled_socket(task, Fd(pollfd.fd));
         }
     }
-    poll_until_ready(task, key, until_ns, mask, || real::poll_all(pollfds, count, 0))
+    poll_until_ready(task, key, until_ns, mask, |task| poll_once(task, pollfds, count))
+}
+
+/// Polls the real descriptors without waiting, and returns the number of ready ones.
+fn poll_once(task: &Task, pollfds: Ptr<Pollfd>, count: u32) -> Result {
+    let mut ready = real::poll_all(pollfds, count, 0)?;
+    if ready == 0 || !task.local.has_timers {
+        return Ok(ready);
+    }
+    for entry in (0..count as usize).map(|index| pollfds.element(index)) {
+        let pollfd = entry.load()?;
+        if pollfd.revents & POLLOUT != 0 && timers::is_unwritable(task, Fd(pollfd.fd)) {
+            let revents = pollfd.revents & !POLLOUT;
+            ready -= usize::from(revents == 0);
+            entry.store(Pollfd { revents, ..pollfd })?;
+        }
+    }
+    Ok(ready)
 }
 
 /// Writes the time that remains until `until_ns` back to a call's timeout argument. Like Linux, it ignores a bad
@@ -97,7 +120,7 @@ pub fn forget_epoll(task: &mut Task, fd: Fd) {
 
 /// Forwards `epoll_ctl`, and tells the scheduler that this process polls `fd`. Wakes the waiting threads if the epoll
 /// instance is ready afterwards.
-pub fn epoll_ctl(task: &mut Task, epoll: Fd, _operation: u32, fd: Fd) -> Result {
+pub fn epoll_ctl(task: &mut Task, epoll: Fd, operation: u32, fd: Fd, event: Ptr<[u32; 3]>) -> Result {
     if task.local.private_epolls & private_epoll_bit(task, epoll) == 0 {
         // Another process may be waiting on this instance, so the scheduler can no longer tell which descriptors that
         // process polls.
@@ -106,7 +129,14 @@ pub fn epoll_ctl(task: &mut Task, epoll: Fd, _operation: u32, fd: Fd) -> Result 
     }
     register_polled_socket(task, fd);
 
-    let result = task.forward()?;
+    let result = if operation != EPOLL_CTL_DEL && timers::is_unwritable(task, fd) {
+        let mut event = event.load()?;
+        event[0] &= !u32::from(POLLOUT);
+        // SAFETY: the call only reads the event, which outlives it.
+        unsafe { sys!(__NR_epoll_ctl, epoll, operation, fd, lend(&event)) }?
+    } else {
+        task.forward()?
+    };
     // If the descriptor is ready already, a thread in `epoll_wait` must wake up.
     if task.schedule().pollers.epoll_ctl_wakes && real::poll(epoll, POLLIN, 0) != Ok(0) {
         task.schedule().changed();
@@ -129,7 +159,7 @@ pub fn epoll_pwait(
     mask: Ptr<u64>,
 ) -> Result {
     let until_ns = deadline_after_ms(task, timeout_ms);
-    poll_until_ready(task, Key::NONE, until_ns, mask, || real::epoll_wait(epoll, events, max_events, 0))
+    poll_until_ready(task, Key::NONE, until_ns, mask, |_| real::epoll_wait(epoll, events, max_events, 0))
 }
 
 /// Waits in simulated time until the real epoll instance has events, like [`epoll_pwait`], but with a timeout in
@@ -143,7 +173,7 @@ pub fn epoll_pwait2(
     mask: Ptr<u64>,
 ) -> Result {
     let until_ns = waits::deadline_from_timeout(task, timeout)?;
-    poll_until_ready(task, Key::NONE, until_ns, mask, || real::epoll_wait(epoll, events, max_events, 0))
+    poll_until_ready(task, Key::NONE, until_ns, mask, |_| real::epoll_wait(epoll, events, max_events, 0))
 }
 
 /// A pointer to an `fd_set` in the program's memory, which may be null.
@@ -198,12 +228,17 @@ fn wait_for_fd_sets(task: &mut Task, fd_limit: u32, sets: [FdSetPtr; 3], until_n
     for word in 0..words {
         let in_any_set = saved.iter().fold(0, |bits, set| bits | set[word]);
         for bit in (0..64).filter(|bit| in_any_set >> bit & 1 != 0) {
-            register_polled_socket(task, real::to_fd(word * 64 + bit));
+            let fd = real::to_fd(word * 64 + bit);
+            register_polled_socket(task, fd);
+            if timers::is_unwritable(task, fd) {
+                let [_, write_set, _] = &mut saved;
+                write_set[word] &= !(1 << bit);
+            }
         }
     }
 
     let restore_sets = || given_sets().try_for_each(|(index, set)| set.write(&saved[index][..words]));
-    let result = poll_until_ready(task, Key::NONE, until_ns, mask, || {
+    let result = poll_until_ready(task, Key::NONE, until_ns, mask, |_| {
         let mut zero_timeout = Timeval::ZERO;
         restore_sets()?;
         // SAFETY: the sets belong to the program. The call reads the timeout, and writes back what is left of it.

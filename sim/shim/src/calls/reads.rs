@@ -1,6 +1,6 @@
 //! The `read` family of calls, for files, pipes and sockets.
 
-use super::{event_reads, net, unix};
+use super::{direct_io, event_reads, net, unix};
 use crate::prelude::*;
 
 pub fn read(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
@@ -66,7 +66,8 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
         return result;
     }
 
-    check_direct_io_alignment(task, fd, offset, buffers.length())?;
+    direct_io::check_alignment(task, fd, offset, buffers)?;
+    direct_io::wait_for_disk(task, fd, &stat)?;
     let count = task.forward()?;
     if record::is_on_disk(task, &stat)
         && let Some(costs) = task.kernel.own_costs()
@@ -75,20 +76,4 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
         costs.read_bytes += count as u64;
     }
     Ok(count)
-}
-
-/// Fails with `EINVAL` if `fd` uses `O_DIRECT`, and the offset or the length of a read or write is not a multiple of
-/// the sector size. An `offset` of `None` means the descriptor's own offset.
-pub fn check_direct_io_alignment(task: &Task, fd: Fd, offset: Option<usize>, length: usize) -> Result<()> {
-    /// The sector size of the simulated disk, to which `O_DIRECT` reads and writes must be aligned.
-    const SECTOR_BYTES: usize = 512;
-
-    if !task.kernel.has_direct_files || real::status_flags(fd)? & O_DIRECT == 0 {
-        return Ok(());
-    }
-    let offset = match offset {
-        Some(offset) => offset,
-        None => real::file_offset(fd)?,
-    };
-    if offset.is_multiple_of(SECTOR_BYTES) && length.is_multiple_of(SECTOR_BYTES) { Ok(()) } else { Err(EINVAL) }
 }

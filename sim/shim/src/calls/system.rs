@@ -34,13 +34,15 @@ pub fn getcpu(task: &mut Task, cpu: Ptr<u32>, node: Ptr<u32>) -> Result<()> {
     cpu.store_optional(0).and(node.store_optional(0))
 }
 
-/// Reports that the process may run on all of the simulated CPUs.
+/// Reports that the process may run on all of its machine's CPUs.
 pub fn sched_getaffinity(task: &mut Task, _pid: i32, length: u32, out: Ptr<u8>) -> Result {
     if (length as usize) < u64::BYTES {
         return Err(EINVAL);
     }
     Bytes { at: out, length: length as usize }.fill(|bytes| bytes.fill(0))?;
-    out.store((1 << task.kernel.settings.processors()) - 1)?;
+    let has_extra_cpus = task.kernel.schedule.host() < task.processor.hosts_with_extra_cpus;
+    let cpus = task.kernel.settings.processors() + if has_extra_cpus { task.processor.extra_cpus } else { 0 };
+    out.store(u8::MAX >> (u8::BITS - cpus))?;
     Ok(u64::BYTES)
 }
 

@@ -4,7 +4,7 @@
 //! counter, computation takes no simulated time, so a loop that polls a clock would never end. Each read therefore
 //! advances the clock a little.
 
-use crate::{busy, cases, loop_rules::spins, prelude::*};
+use crate::{busy, cases, kernel::sources, loop_rules::spins, prelude::*};
 
 /// The simulated time that one clock read takes. Without it, a loop that waits for a certain time would never end.
 const CLOCK_READ_NS: u64 = 50;
@@ -18,6 +18,12 @@ const READS_PER_SLOWDOWN: u64 = 256;
 /// to be in a busy loop. In normal work, the Go runtime makes a few hundred such reads in a row.
 const BUSY_LOOP_READS: u64 = 4096;
 
+/// A reading is up to this many nanoseconds late. That is less than any read takes, so no clock runs backwards.
+const JITTER_NS_MAX: u64 = 7;
+
+/// The first reads of a series slow down more gently, because aws-lc gathers its entropy from 70,000 of them.
+const ENTROPY_READS: u64 = 1 << 17;
+
 /// The `tid` argument of [`cpu_time_ns`] that selects the calling thread.
 pub const CALLING_THREAD: u32 = 0;
 
@@ -29,6 +35,24 @@ pub fn count_cpu_read(task: &mut Task) -> u64 {
     let thread_state = frames::thread_state(task);
     thread_state.cpu_reads_since_syscall += 1;
     thread_state.cpu_reads_since_syscall.saturating_sub(BUSY_LOOP_READS)
+}
+
+/// Returns the simulated time as a program reads it. Crypto libraries reject a clock without jitter.
+pub fn observed_now_ns(task: &Task) -> u64 {
+    let now_ns = task.now_ns();
+    if !task.has_fix(Fix::ClockJitter) {
+        return now_ns;
+    }
+    // A hash consumes no random number, so reading a clock does not change the order of the threads.
+    now_ns + sources::split(task.kernel.settings.seed, now_ns) % (JITTER_NS_MAX + 1)
+}
+
+/// Returns the count by which a series of `reads` slows down, if its first reads count `divisor` times less.
+pub fn discount_entropy_reads(task: &Task, reads: u64, divisor: u64) -> u64 {
+    if !task.has_fix(Fix::ClockJitter) {
+        return reads;
+    }
+    reads.min(ENTROPY_READS) / divisor + reads.saturating_sub(ENTROPY_READS)
 }
 
 /// Advances simulated time by `ns` of work by this thread, and lets other threads run if its time slice is over. This
@@ -55,6 +79,8 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
     const CALIBRATION_LOOP_NS: u64 = 1_000;
     /// In the id of another task's CPU clock, the bit that selects a thread instead of a process.
     const CPUCLOCK_PERTHREAD_MASK: u32 = 4;
+    /// With this, 70,000 reads take about 60 ms.
+    const ENTROPY_DIVISOR: u64 = 8;
 
     task.note_use_of_time();
     // Count this process's reads since the last system call of any thread.
@@ -68,11 +94,12 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
     let thread_state = frames::thread_state(task);
     thread_state.clock_reads_since_syscall += 1;
     let extra_ns = if thread_state.cpu_reads_since_syscall > BUSY_LOOP_READS { CALIBRATION_LOOP_NS } else { 0 };
-    spend_cpu_time(task, CLOCK_READ_NS * (1 + consecutive_reads / READS_PER_SLOWDOWN) + extra_ns);
+    let slowdowns = discount_entropy_reads(task, consecutive_reads, ENTROPY_DIVISOR) / READS_PER_SLOWDOWN;
+    spend_cpu_time(task, CLOCK_READ_NS * (1 + slowdowns) + extra_ns);
 
     match clock {
         CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => {
-            let wall_ns = task.clock().wall_ns(task.now_ns());
+            let wall_ns = task.clock().wall_ns(observed_now_ns(task));
             cases::after_wall_clock_read(task);
             wall_ns
         }
@@ -81,7 +108,7 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
         }
         // A negative id names a CPU clock. Its upper bits hold the complement of the PID or thread id.
         _ if (clock as i32) < 0 => cpu_time_ns(task, !clock >> 3, clock & CPUCLOCK_PERTHREAD_MASK == 0),
-        _ => task.clock().monotonic_ns(task.now_ns()),
+        _ => task.clock().monotonic_ns(observed_now_ns(task)),
     }
 }
 

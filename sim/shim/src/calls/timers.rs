@@ -188,6 +188,14 @@ fn timerfd_slot(task: &Task, fd: Fd) -> Result {
     Err(EINVAL)
 }
 
+/// Whether `fd` is a `timerfd`, which is never writable, although its real `eventfd` is.
+pub fn is_unwritable(task: &Task, fd: Fd) -> bool {
+    task.local.has_timers
+        && task.has_fix(Fix::UnwritableTimers)
+        && task.owns_memory()
+        && task.local.timer_slots.get(fd.index()).is_some_and(|entry| *entry != 0)
+}
+
 /// Arms or disarms the simulated timer behind a `timerfd`, and discards its unread expirations.
 pub fn timerfd_settime(
     task: &mut Task,

@@ -179,10 +179,23 @@ pub fn recvfrom(task: &mut Task, fd: Fd, buffer: Bytes, flags: u32, sender: OutB
             eof_or_error => return partial_result(total, eof_or_error),
         }
         let wants_more = flags & (MSG_WAITALL | MSG_PEEK) == MSG_WAITALL && total < buffer.length;
-        if !wants_more || real::getsockopt(fd, SO_TYPE) != Ok(SOCK_STREAM) {
+        let is_stream = || real::getsockopt(fd, SO_TYPE) == Ok(SOCK_STREAM);
+        if !wants_more || !is_stream() || wait_for_rest(task, fd, flags).is_err() {
             return Ok(total);
         }
     }
+}
+
+/// Waits for more data in a read that already has some. Any signal handler ends the wait.
+fn wait_for_rest(task: &mut Task, fd: Fd, flags: u32) -> Result<()> {
+    if !task.has_fix(Fix::PartialReads) || flags & MSG_DONTWAIT != 0 || !real::is_blocking(fd) {
+        return Ok(());
+    }
+    let until_ns = socket_deadline(task, fd, SO_RCVTIMEO);
+    while real::poll(fd, POLLIN, 0) == Ok(0) {
+        waits::for_change(task, until_ns, OnSignal::Interrupt)?;
+    }
+    Ok(())
 }
 
 /// Implements `recvmsg` on a Unix socket. On a stream socket, it emulates `MSG_WAITALL` by receiving repeatedly.
@@ -195,7 +208,10 @@ pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
     if waits_for_all && total > 0 && real::getsockopt(fd, SO_TYPE) == Ok(SOCK_STREAM) {
         let request = request?;
         let buffers = Buffers::new(request.msg_iov, request.msg_iovlen)?;
-        while total < buffers.length() && !carried_descriptors(message.load()?) {
+        while total < buffers.length()
+            && !carried_descriptors(message.load()?)
+            && wait_for_rest(task, fd, flags).is_ok()
+        {
             let unfilled = buffers.part_from(total);
             // SAFETY: the call only reads this one `iovec`, which outlives it.
             let mut next = Msghdr { msg_iov: unsafe { lend(&unfilled) }, msg_iovlen: 1, ..request };

@@ -5,7 +5,7 @@
 
 use core::ops::Range;
 
-use super::{maps, net, overlays, reads, space, syncs, unix};
+use super::{direct_io, maps, net, overlays, reads, space, syncs, timers, unix};
 use crate::{kernel::record::Kind, prelude::*};
 
 pub fn write(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
@@ -39,7 +39,14 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
             .inspect(|count| written::note_sent(task, buffers, *count));
     }
 
-    let stat = real::fstat(fd)?;
+    if timers::is_unwritable(task, fd) {
+        return Err(if offset.is_none() { EINVAL } else { ESPIPE });
+    }
+
+    let mut stat = real::fstat(fd)?;
+    if direct_io::wait_for_disk(task, fd, &stat)? {
+        stat = real::fstat(fd)?;
+    }
     let count = write_by_file_type(task, fd, &stat, buffers, offset, flags)?;
     written::note_write(task, fd, &stat, offset, buffers, count);
     Ok(count)
@@ -108,7 +115,7 @@ fn write_regular_file(
     let is_on_disk = record::is_on_disk(task, stat);
     let length = buffers.length();
     let admitted = if is_on_disk { space::admit_write(task, fd, stat, offset, length, flags)? } else { length };
-    reads::check_direct_io_alignment(task, fd, offset, length)?;
+    direct_io::check_alignment(task, fd, offset, buffers)?;
 
     let count = if admitted < length { write_short(fd, buffers, admitted, offset, flags)? } else { task.forward()? };
     if count == 0 {

@@ -1,7 +1,7 @@
 //! The simulated CPU, and the patches that the shim applies to mapped code.
 //!
-//! Programs pick their code paths by the results of `cpuid`, so every host must give the same ones: a single x86-64-v3
-//! core with AES and PCLMULQDQ. It has neither `rdrand` nor transactional memory, which would make runs random.
+//! Programs pick their code paths by the results of `cpuid`, so every host must give the same ones: x86-64-v3 cores
+//! with AES and PCLMULQDQ. It has neither `rdrand` nor transactional memory, which would make runs random.
 //!
 //! To intercept `cpuid` and a few other instructions, the harness scans each executable file once, and stores a list of
 //! byte patches here. The shim's `mapped_code` module applies them to every private mapping of that file.
@@ -86,6 +86,12 @@ pub struct Processor {
     pub question: (Key, i32),
     /// Whether the patches also cover the stack checks of Go functions, so that busy goroutines can be preempted.
     pub marks_go: bool,
+    /// The number of CPUs besides the first. They only size thread pools, because one thread runs at a time.
+    #[doc(hidden)]
+    pub extra_cpus: u32,
+    /// The programs of this many machines may use those CPUs.
+    #[doc(hidden)]
+    pub hosts_with_extra_cpus: u32,
     files_used: usize,
     patches_used: usize,
     files: [ScannedFile; SCANNED_FILES_MAX],
@@ -96,19 +102,23 @@ impl Processor {
     /// Emulates `cpuid`. `leaf` and `subleaf` are the inputs in eax and ecx. Returns eax, ebx, ecx and edx.
     pub fn describe(&self, leaf: u32, subleaf: u32) -> [u32; 4] {
         let ascii = |text: &[u8; 4]| u32::from_le_bytes(*text);
+        let cpus = self.extra_cpus + 1;
+        let has_several = u32::from(cpus > 1) << 28;
+        let cores = self.extra_cpus << 26;
         match (leaf, subleaf) {
             // The highest basic leaf, and the vendor.
             (0, _) => [0xd, ascii(b"Genu"), ascii(b"ntel"), ascii(b"ineI")],
             // The model is Haswell.
-            (1, _) => [0x306f2, 0x1_0800, self.features[0], OLD_FEATURES],
+            (1, _) => [0x306f2, cpus << 16 | 0x800, self.features[0], OLD_FEATURES | has_several],
             // Leaf 2 refers to leaf 4 for the caches: two L1 caches of 32 KiB, 256 KiB of L2 and 8 MiB of L3.
             (2, _) => [0xff01, 0, 0, 0],
-            (4, 0 | 1) => [0x121 + subleaf, 0x01c0_003f, 0x3f, 0],
-            (4, 2) => [0x143, 0x01c0_003f, 0x1ff, 0],
-            (4, 3) => [0x163, 0x03c0_003f, 0x1fff, 0],
+            (4, 0 | 1) => [cores | (0x121 + subleaf), 0x01c0_003f, 0x3f, 0],
+            (4, 2) => [cores | 0x143, 0x01c0_003f, 0x1ff, 0],
+            (4, 3) => [cores | self.extra_cpus << 14 | 0x163, 0x03c0_003f, 0x1fff, 0],
             (7, 0) => [0, self.features[1], 0, 0],
-            // The topology: one core with one thread.
-            (0xb, 0 | 1) => [0, 1, (subleaf + 1) << 8 | subleaf, 0],
+            // The topology: each core has one thread.
+            (0xb, 0) => [0, 1, 0x100, 0],
+            (0xb, 1) => [cpus.next_power_of_two().ilog2(), cpus, 0x201, 0],
             // `xsave` covers the x87, SSE and AVX state. Subleaf 2 gives the size and offset of the AVX part.
             (0xd, 0) => [7, XSAVE_AREA_BYTES, XSAVE_AREA_BYTES, 0],
             (0xd, 2) => [256, 576, 0, 0],

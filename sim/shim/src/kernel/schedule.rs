@@ -170,6 +170,8 @@ pub struct Schedule {
     pub(crate) idle_spins: [u32; THREADS],
     /// The version of the simulated kernel, which determines the [`Fix`](super::version::Fix)es that apply.
     pub(super) version: u32,
+    #[doc(hidden)]
+    pub refusals: super::refusals::Refusals,
 }
 
 impl Schedule {
@@ -217,6 +219,7 @@ impl Schedule {
             timer_overruns: [0; ALARMS],
             idle_spins: [0; THREADS],
             version: super::version::FIRST,
+            refusals: super::refusals::Refusals::NONE,
         }
     }
 

@@ -98,6 +98,20 @@ fixes! {
     KeptInodes => 5;
     /// A run ends if one machine's disk is larger than Reenact supports.
     LargestDisk => 5;
+    /// Clock readings have a few nanoseconds of jitter, and a long series of them takes a realistic time.
+    ClockJitter => 5;
+    /// Direct I/O waits for a stalled disk, and checks the alignment of each buffer, on any host file system.
+    DirectIo => 5;
+    /// Processes that share their memory share their futexes.
+    SharedFutexes => 5;
+    /// `MSG_WAITALL` works with `MSG_PEEK`, and ends at a signal. It and `FIONREAD` stop at the urgent mark.
+    PartialReads => 5;
+    /// A timerfd is never writable.
+    UnwritableTimers => 5;
+    /// `chown` clears the set-user-ID and set-group-ID bits.
+    ChownClearsBits => 5;
+    /// LeakSanitizer is turned off, because it needs `ptrace`.
+    NoLeakCheck => 5;
 }
 
 /// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.

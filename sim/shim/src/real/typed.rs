@@ -51,6 +51,7 @@ typed!(unsafe {
 // kernel retains none of the addresses.
 typed!(unsafe {
     __NR_epoll_wait: fn epoll_wait(fd: Fd, events: Ptr<u8>, max_events: i32, timeout_ms: i32);
+    __NR_fchownat: fn fchownat(directory: Fd, path: impl Pathname, user: u32, group: u32, flags: u32);
     __NR_poll: fn poll_all(fds: Ptr<Pollfd>, count: u32, timeout_ms: i32);
     __NR_recvfrom: fn recvfrom(fd: Fd, at: Ptr<u8>, length: usize, flags: u32, addr: Ptr<u8>, addrlen: Ptr<u32>);
     __NR_recvmsg: fn recvmsg_at(fd: Fd, message: Ptr<Msghdr>, flags: u32);

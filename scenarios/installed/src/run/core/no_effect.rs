@@ -33,6 +33,10 @@ pub enum NoEffect {
     #[error("{machine} already runs this release")]
     SameRelease { machine: String },
 
+    // `new-address`.
+    #[error("{machine} lacks `address = \"dynamic\"` in the system file")]
+    FixedAddress { machine: String },
+
     // Network faults.
     /// Both ends of the link are the same machine.
     #[error("a machine always reaches itself")]

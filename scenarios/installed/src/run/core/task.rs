@@ -19,6 +19,8 @@ pub enum Task {
     AwaitTimeout(usize),
     /// End the fault, such as a partition, that the step at this position injected.
     EndFault(usize),
+    /// Restart the server on this node if it still has a failpoint whose step has ended.
+    ClearFailpoint(usize),
     /// Start the server on this node.
     StartServer(usize),
     /// Kill the server on this node if it was asked to stop and is still running. The second field is the node's start

@@ -162,6 +162,8 @@ impl Assertions {
                     }
                     _ => {
                         self.is_set_up |= key == "antithesis_setup";
+                        let now_ns = core.now_ns();
+                        core.event_feed.add_sdk_event(host, now_ns, &key, &value);
                         let name = Text::from(display_line(&key));
                         core.record_fact(host, Fact::Event { name, details: format_details(&value) });
                     }

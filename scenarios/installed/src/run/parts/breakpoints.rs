@@ -9,8 +9,12 @@ use harness::{
     event::Text,
     plan::{On, When, vocabulary::HAND_WRITTEN},
 };
-use machine::cluster::{CodeFile, Entry, HostId};
+use machine::{
+    cluster::{CodeFile, Entry, HostId},
+    kernel::breakpoints::WATCHES,
+};
 
+use super::failpoints;
 use crate::{
     facts::Fact,
     run::core::{Core, Phase, Stop, fail},
@@ -26,6 +30,9 @@ pub struct FunctionWatcher {
     steps: Vec<FunctionStep>,
     /// If set, the entry counts restart when the fault phase begins, and then go up to this many per function.
     fault_phase_count_max: Option<u8>,
+    /// For each node, the hit of its failpoint that is awaited, counting from 1. Its watch follows those of `steps`.
+    /// The list is empty if the plan has no failpoint, or too few watches are left.
+    awaited_hits: Vec<u64>,
 }
 
 /// A plan step that waits until a node enters a function, or returns from it.
@@ -55,8 +62,12 @@ impl FunctionWatcher {
             }
         }
 
-        let watcher = Self { steps, fault_phase_count_max: None };
-        if !watcher.steps.is_empty() {
+        let nodes = core.system.nodes.len();
+        let has_failpoints = core.plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Failpoint);
+        let awaited_hits = vec![0; if has_failpoints && steps.len() + nodes <= WATCHES { nodes } else { 0 }];
+
+        let watcher = Self { steps, fault_phase_count_max: None, awaited_hits };
+        if !watcher.steps.is_empty() || !watcher.awaited_hits.is_empty() {
             watcher.enable_breakpoints(core, None);
         }
         watcher
@@ -65,7 +76,8 @@ impl FunctionWatcher {
     /// Enables breakpoints on the nodes for the steps' patterns. If `counted_files` is set, function entries can also
     /// be counted, both in the code of the system under test and in the files that match one of its patterns.
     fn enable_breakpoints(&self, core: &mut Core<'_>, counted_files: Option<Vec<String>>) {
-        let patterns = self.steps.iter().map(|step| step.pattern.clone()).collect();
+        let of_failpoints = self.awaited_hits.iter().map(|_| failpoints::EVALUATION.to_owned());
+        let patterns = self.steps.iter().map(|step| step.pattern.clone()).chain(of_failpoints).collect();
         core.cluster.use_breakpoints(core.system.nodes.len(), patterns, counted_files);
     }
 
@@ -105,9 +117,16 @@ impl FunctionWatcher {
     }
 
     /// If the cluster stopped at an awaited function entry or return, records it as an event, and queues the steps that
-    /// waited for it.
-    pub fn record_hit(&mut self, core: &mut Core<'_>) {
-        let Some((entry, watch_bits)) = core.cluster.take_entry() else { return };
+    /// waited for it. Returns the node and the number of an awaited hit of a failpoint.
+    pub fn record_hit(&mut self, core: &mut Core<'_>) -> Option<(usize, u64)> {
+        let (entry, watch_bits) = core.cluster.take_entry()?;
+        let node = entry.host as usize;
+        let hit = self.awaited_hits.get(node).filter(|_| watch_bits >> (self.steps.len() + node) & 1 != 0);
+        let failpoint_hit = hit.map(|hit| (node, *hit));
+        if watch_bits.trailing_zeros() as usize >= self.steps.len() {
+            return failpoint_hit;
+        }
+
         let mut is_return = false;
         for (watch, step) in self.steps.iter_mut().enumerate() {
             if (watch_bits >> watch) & 1 != 0 {
@@ -117,10 +136,21 @@ impl FunctionWatcher {
             }
         }
         let function = Text::from(entry.function);
-        core.record_fact(
-            entry.host as usize,
-            if is_return { Fact::Returns { function } } else { Fact::Enters { function } },
-        );
+        core.record_fact(node, if is_return { Fact::Returns { function } } else { Fact::Enters { function } });
+        failpoint_hit
+    }
+
+    /// Waits for hit number `nth` of a node's failpoint, which has had `so_far` hits since the server started.
+    pub fn await_failpoint(&mut self, core: &mut Core<'_>, node: usize, so_far: u64, nth: u64) {
+        if let Some(awaited) = self.awaited_hits.get_mut(node) {
+            *awaited = nth;
+            core.cluster.await_entry(self.steps.len() + node, Some(node as HostId), nth - so_far, u64::MAX);
+        }
+    }
+
+    /// Whether the hits of a node's failpoints are seen. That takes the symbols of its program.
+    pub fn observes_failpoints(&self, core: &mut Core<'_>, node: usize) -> bool {
+        node < self.awaited_hits.len() && core.cluster.has_function(self.steps.len() + node)
     }
 
     /// Notes that the `hold` step at `position` suspends a thread for `lasting_ns`. If the thread is at an awaited

@@ -20,8 +20,7 @@ pub const PYTHON_MODULE_DIR: &str = "/machine/python";
 /// The value of `$PATH` on a simulated machine, unless the system file or a container image changes it.
 pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// The variables that set the number of worker threads in Go and tokio. A simulated machine has one CPU, so these
-/// runtimes would use a single thread. Plans that stall threads set the variables to get more.
+/// The variables that set the number of worker threads in Go and tokio, whatever the number of CPUs.
 const THREAD_COUNT_VARIABLES: [&str; 2] = ["GOMAXPROCS", "TOKIO_WORKER_THREADS"];
 
 /// The standard input of a command that reads none.
@@ -39,6 +38,9 @@ pub fn node_program(machines: &Machines<'_>, node: usize, command: &str) -> Prog
     let thread_count = machines.plan.knobs.get(knobs::TEST_THREADS);
     if has_stalls && thread_count > 1 {
         specific.extend(THREAD_COUNT_VARIABLES.map(|name| (name, thread_count.to_string())));
+    } else if machines.plan.knobs.get(knobs::CPUS) > 1 {
+        // More threads double the cost of a Go server, and a hold suspends only one goroutine anyway.
+        specific.push(("GOMAXPROCS", "1".to_owned()));
     }
 
     Program { environment: build_environment(machines, login, specific), ..Program::shell(command, NO_INPUT) }

@@ -167,12 +167,18 @@ impl Containers {
     ) -> Result<Program, Stop> {
         let mut program = program.clone();
         program.environment.splice(..0, assertions::sdk_variables());
-        let Some(image) = self.current_image(host) else { return Ok(program) };
+        let image = self.current_image(host);
+        if let Some(image) = image {
+            image.merge_environment(&mut program.environment, host < core.system.nodes.len());
+        }
+        if crate::spec::kernel::skips_leak_checks(&core.plan.knobs) {
+            super::sanitizers::turn_off_leak_check(&mut program.environment);
+        }
+        let Some(image) = image else { return Ok(program) };
 
         let mut root = image.root.clone();
         root.is_stdin_open &= is_server;
         core.cluster.set_root(host as HostId, root);
-        image.merge_environment(&mut program.environment, host < core.system.nodes.len());
 
         let Some(mut words) = command_as_list(&program) else { return Ok(program) };
         if is_server {

@@ -66,6 +66,8 @@ pub enum ActiveFault {
     DiskStall,
     /// One thread is suspended while the others keep running.
     Hold(Hold),
+    /// The server on this node starts with the step's failpoint.
+    Failpoint(usize),
 }
 
 /// The period for which a `hold` step suspends one thread of a node's server.
@@ -76,13 +78,19 @@ pub struct Hold {
     start_count: u32,
     began_ns: u64,
     until_ns: u64,
+    /// The number of system calls on the node when the hold began.
+    calls_before: u64,
+    /// Whether the hold is over, and no other thread on the node ran during it.
+    was_alone: bool,
 }
 
 impl Hold {
     /// Describes a thread suspension on `node` that begins now.
     pub fn new(core: &mut Core<'_>, node: usize, lasting_ns: u64) -> Self {
         let began_ns = core.now_ns();
-        Self { node, start_count: core.start_count(node), began_ns, until_ns: began_ns + lasting_ns }
+        let start_count = core.start_count(node);
+        let calls_before = core.cluster.call_count(node as HostId);
+        Self { node, start_count, began_ns, until_ns: began_ns + lasting_ns, calls_before, was_alone: false }
     }
 }
 
@@ -189,6 +197,12 @@ impl Faults {
         self.active.values().any(|fault| matches!(fault, ActiveFault::DiskFull(full_node, _) if *full_node == node))
     }
 
+    /// Returns the position of the `failpoint` step that is in effect on the node.
+    pub fn failpoint_step(&self, node: usize) -> Option<usize> {
+        let is_on_node = |fault: &ActiveFault| matches!(fault, ActiveFault::Failpoint(other) if *other == node);
+        self.active.iter().find(|(_, fault)| is_on_node(fault)).map(|(position, _)| *position)
+    }
+
     /// Activates the fault of the step at `position`, and schedules its end after `duration`.
     pub fn begin(&mut self, core: &mut Core<'_>, position: usize, fault: ActiveFault, duration: Nanos) {
         self.active.insert(position, fault);
@@ -214,12 +228,17 @@ impl Faults {
                 if until_ns < hold.until_ns {
                     core.cluster.end_holds(hold.node as HostId);
                 }
-                self.past_holds.insert(position, Hold { until_ns, ..hold });
+                // The held thread may already have begun its next call.
+                let was_alone = core.cluster.call_count(hold.node as HostId) <= hold.calls_before + 1;
+                self.past_holds.insert(position, Hold { until_ns, was_alone, ..hold });
             }
+            ActiveFault::Failpoint(node) => core.schedule(Nanos::ZERO, Task::ClearFailpoint(node)),
             ActiveFault::Cuts(_) | ActiveFault::SlowLink(..) | ActiveFault::DiskStall => {}
         }
         let now_ns = core.cluster.now_ns();
         core.recorder.fault_ended(position, now_ns);
+        let node = core.fault_node(position);
+        core.event_feed.add_fault_end(node, now_ns, position, &core.plan.steps[position].action);
         self.apply_to_cluster(core);
     }
 
@@ -296,7 +315,10 @@ impl Faults {
                         link.bytes_per_second = Some(lowest.max(1));
                     }
                 }
-                ActiveFault::DiskFull(..) | ActiveFault::DiskStall | ActiveFault::Hold(_) => {}
+                ActiveFault::DiskFull(..)
+                | ActiveFault::DiskStall
+                | ActiveFault::Hold(_)
+                | ActiveFault::Failpoint(_) => {}
             }
         }
     }
@@ -310,6 +332,11 @@ impl Faults {
             ActiveFault::Hold(hold) => Some((*position, *hold)),
             _ => None,
         })
+    }
+
+    /// Returns the positions of the `hold` steps during which nothing else ran on their node, so nothing could race.
+    pub fn lone_holds(&self) -> impl Iterator<Item = usize> {
+        self.past_holds.iter().filter(|(_, hold)| hold.was_alone).map(|(position, _)| *position)
     }
 
     /// Returns the positions of the `hold` steps that currently suspend a thread on `node`. The result is empty if the

@@ -22,7 +22,7 @@ use machine::cluster::HostId;
 
 use self::files::LogFile;
 pub use self::files::expand_glob;
-use super::calls;
+use super::{calls, failpoints};
 use crate::{
     facts::{
         Fact,
@@ -66,6 +66,8 @@ pub struct Logs {
     read_only_errors: BTreeMap<usize, (u64, String)>,
     /// For each node, the last time at which it logged the error of a system call that a step made fail.
     injected_error_logged_ns: BTreeMap<usize, u64>,
+    /// For each node, the last time since its server started at which it logged the panic of a step's failpoint.
+    injected_panic_ns: BTreeMap<usize, u64>,
     /// Whether a node's log mentioned running as root, or a denied permission, before the fault phase.
     has_root_complaint: bool,
 }
@@ -111,6 +113,8 @@ impl Logs {
             return Ok(());
         }
 
+        core.event_feed.add_log_line(host, at_ns, line);
+        failpoints::check_return_is_supported(core, host, line)?;
         if line.contains(READ_ONLY_ERROR) {
             self.read_only_errors.insert(host, (at_ns, display_line(line)));
         }
@@ -126,6 +130,14 @@ impl Logs {
             self.injected_error_logged_ns.insert(host, at_ns);
             if alarm.is_some() && !calls::reports_unintended_crash(line) {
                 core.excuse(ExcuseReason::FailedCall(Excused::Alarms), &[host]);
+            }
+        }
+
+        if failpoints::names_injected_panic(core, host, line) || failpoints::announces_injected_panic(core, host, line)
+        {
+            self.injected_panic_ns.insert(host, at_ns);
+            if alarm.is_some() {
+                core.excuse(ExcuseReason::InjectedPanic(Excused::Alarms), &[host]);
             }
         }
 
@@ -202,6 +214,7 @@ impl Logs {
         self.thread_parsers.remove(&node);
         self.crash_reports.remove(&node);
         self.read_only_errors.remove(&node);
+        self.injected_panic_ns.remove(&node);
     }
 
     /// Returns the log text that explains why a node's server has just exited. This reads the rest of its log files,
@@ -257,6 +270,11 @@ impl Logs {
     /// Whether, at or after `since_ns`, the node logged the error of a system call that a step made fail.
     pub fn has_logged_injected_error(&self, node: usize, since_ns: u64) -> bool {
         self.injected_error_logged_ns.get(&node).is_some_and(|at_ns| *at_ns >= since_ns)
+    }
+
+    /// Returns the last time at which the node logged the panic of a step's failpoint, since its server started.
+    pub fn injected_panic_ns(&self, node: usize) -> Option<u64> {
+        self.injected_panic_ns.get(&node).copied()
     }
 
     /// Whether the node has logged a line at or after `since_ns`, during the current start of its server.

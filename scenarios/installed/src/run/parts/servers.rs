@@ -41,7 +41,7 @@ pub use self::{
     withheld::ServerFailure,
 };
 use super::{
-    commands,
+    commands, failpoints,
     logs::Logs,
     programs::{Owner, Programs},
 };
@@ -267,13 +267,14 @@ impl Servers {
 
     /// Powers a node on if necessary, and starts its server with the selected release. This does nothing if the server
     /// is running or the node does not currently belong to the system. If an admin task keeps the server down, the node
-    /// only gets power.
+    /// only gets power. `failpoint_step` is the position of the step whose failpoint the server gets.
     pub fn start(
         &mut self,
         core: &mut Core<'_>,
         programs: &mut Programs,
         logs: &mut Logs,
         node: usize,
+        failpoint_step: Option<usize>,
     ) -> Result<(), Stop> {
         let server = &mut self.by_node[node];
         let config = &core.system.nodes[node];
@@ -296,11 +297,16 @@ impl Servers {
         let was_upgraded = core.is_upgraded(node);
         let upgrade_command = if server.wants_upgrade { config.upgrade.as_ref() } else { None };
         let is_upgraded = upgrade_command.is_some();
-        let program = self.shell_program(core, node, upgrade_command.unwrap_or(&config.command));
+        let mut program = self.shell_program(core, node, upgrade_command.unwrap_or(&config.command));
         let release = Text::from(if is_upgraded { "the other release" } else { "" });
         core.record_simulator_event(node, SimulatorEvent::ProcessStarted { release });
         if was_upgraded != is_upgraded {
             core.record_fact(node, if was_upgraded { Fact::RolledBack {} } else { Fact::Upgraded {} });
+        }
+
+        core.set_failpoint_step(node, failpoint_step);
+        if let Some(failpoint) = failpoints::current(core, node) {
+            failpoints::turn_on(&mut program, &failpoint);
         }
 
         core.cluster.label_next_program(RELEASE_LABELS[usize::from(is_upgraded)]);

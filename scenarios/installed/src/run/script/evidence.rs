@@ -55,6 +55,7 @@ fn record_from_final_state(world: &mut World<'_>, releases: &Releases, is_comple
     releases.record_evidence(world, is_complete);
     record_inapplicable_faults(world);
     record_injected_faults(world);
+    world.record_missed_failpoints();
     if is_complete {
         record_damage_patterns(world);
     }
@@ -93,6 +94,8 @@ fn record_inapplicable_faults(world: &mut World<'_>) {
         let evidence = match kind {
             steps::StepKind::Upgrade => Against(UnmetReason::NoKey.with(&["upgrade"])),
             steps::StepKind::Damage if !has_damage_patterns => Against(UnmetReason::NoKey.with(&["damage"])),
+            steps::StepKind::Failpoint => Against(UnmetReason::NoKey.with(&["failpoints"])),
+            steps::StepKind::NewAddress => Against(UnmetReason::NoKey.with(&["address"])),
             // Another run may pick a larger cluster.
             _ => Lacking(UnmetReason::FewMachines.into()),
         };

@@ -26,8 +26,13 @@ use crate::{
     spec::container::StartCondition,
 };
 
-/// The source code of `reenact.py`, the module that Python clients import.
-pub const PYTHON_MODULE: &str = include_str!("../../reenact.py");
+/// The source code of `reenact.py`, the module that Python clients and invariants import.
+pub const FULL_PYTHON_MODULE: &str = include_str!("../../reenact.py");
+
+pub const PYTHON_MODULE_FILE: &str = "reenact.py";
+
+/// Begins the part of the module that clients do not get. Reading more bytes would change the runs of saved plans.
+const PYTHON_INVARIANTS_PART: &str = "\n\n# The rest serves invariants";
 
 /// The timeout, in simulated time, for each command that prepares a run, such as `setup` or `once`.
 pub const SETUP_TIMEOUT: Nanos = Nanos::secs(600);
@@ -134,8 +139,9 @@ pub fn start_all(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Sto
 
 /// Writes the files that Reenact provides to all machines: the Python client module, and those for the assertion SDKs.
 fn write_support_files() -> Result<(), Stop> {
-    let module_path = Path::new(PYTHON_MODULE_DIR).join("reenact.py");
-    if let Err(error) = fs::create_dir(PYTHON_MODULE_DIR).and_then(|()| fs::write(module_path, PYTHON_MODULE)) {
+    let module_path = Path::new(PYTHON_MODULE_DIR).join(PYTHON_MODULE_FILE);
+    let (module, _) = FULL_PYTHON_MODULE.split_once(PYTHON_INVARIANTS_PART).expect("the module has both parts");
+    if let Err(error) = fs::create_dir(PYTHON_MODULE_DIR).and_then(|()| fs::write(module_path, module)) {
         return fail("files", format!("cannot write the module for Python: {error}"));
     }
     if let Err(error) = assertions::create_sdk_files() {

@@ -51,7 +51,13 @@ impl World<'_> {
             self.core.schedule(BACKGROUND_POLL_INTERVAL, Task::StartServer(node));
             return Ok(());
         }
-        self.servers.start(&mut self.core, &mut self.programs, &mut self.logs, node)
+        let earlier_starts = self.core.start_count(node);
+        let failpoint_step = self.faults.failpoint_step(node);
+        self.servers.start(&mut self.core, &mut self.programs, &mut self.logs, node, failpoint_step)?;
+        if self.core.start_count(node) > earlier_starts {
+            super::failpoints::await_first_hit(self, node);
+        }
+        Ok(())
     }
 
     /// Kills all processes on a node. It does not schedule a restart.

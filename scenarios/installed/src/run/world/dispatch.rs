@@ -77,7 +77,9 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     record_file_operations(&mut world.core);
     record_watched_messages(&mut world.core);
     dispatch_program_events(world)?;
-    world.function_entries.record_hit(&mut world.core);
+    if let Some((node, number)) = world.function_entries.record_hit(&mut world.core) {
+        super::failpoints::on_hit(world, node, number);
+    }
     let includes_partial_lines = false;
     world.logs.poll_files(&mut world.core, includes_partial_lines)?;
 

@@ -14,7 +14,7 @@ use machine::{
     kernel::fault::{Effect, Fault},
 };
 
-use super::{WHOLE_SYSTEM, World, damage::corrupt_file, targets::resolve_target, workload::Notification};
+use super::{WHOLE_SYSTEM, World, damage::corrupt_file, failpoints, targets::resolve_target, workload::Notification};
 use crate::{
     facts::Fact,
     run::{
@@ -26,7 +26,7 @@ use crate::{
         },
     },
     spec::{
-        faults::effective_disk_model,
+        faults::{LINK_FAULTS, effective_disk_model},
         steps::{Action, DiskFault, Isolation, StepKind},
     },
 };
@@ -65,6 +65,8 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         world.core.journal.note_last_file_operation(position, &mut world.core.cluster, node);
     }
     begin_step(world, position);
+    let first_effect = world.core.event_feed.end();
+    let began_ns = world.core.now_ns();
     let outcome = if world.faults.are_suspended(world.core.now_ns()) {
         Err(NoEffect::FaultsSuspended)
     } else {
@@ -77,7 +79,11 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         }
     };
 
-    if outcome.is_ok() && !kind.is_passive() {
+    if let Ok(node) = &outcome
+        && !kind.is_passive()
+    {
+        let node = node.filter(|_| !LINK_FAULTS.contains(&kind));
+        world.core.event_feed.add_fault(first_effect, node, began_ns, position, action);
         world.faults.note_fault(&mut world.core, action.kind());
         world.notify_workloads(Notification::Fault);
     }
@@ -318,6 +324,17 @@ fn apply_action(
                 return Ok(Err(NoEffect::NotWaitingForCall));
             }
             return Ok(world.calls.fail_pending_call(&mut world.core, &mut world.programs));
+        }
+        Action::Failpoint { lasting, .. } => failpoints::begin(world, position, node, *lasting),
+        Action::NewAddress { down, reuses, .. } => {
+            if !world.core.system.nodes[node].has_dynamic_address {
+                return Ok(Err(NoEffect::FixedAddress { machine: machine_names[node].clone() }));
+            }
+            if world.servers.is_running(node) {
+                world.kill_server(node);
+                world.core.schedule(*down, Task::StartServer(node));
+            }
+            world.addresses.change(&mut world.core, node, *reuses);
         }
         Action::Damage { path, place, kind, .. } => return corrupt_file(world, node, path, *place, *kind),
         Action::Ask { .. } => {

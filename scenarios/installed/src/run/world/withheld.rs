@@ -12,7 +12,10 @@ use super::{World, dispatch};
 use crate::{
     check::PROGRAMS_GO_ON,
     facts::Fact,
-    run::{core::Phase, parts::servers::ServerFailure},
+    run::{
+        core::{Phase, event_feed::FeedEvent},
+        parts::servers::ServerFailure,
+    },
     spec::Installed,
 };
 
@@ -20,8 +23,18 @@ impl World<'_> {
     /// Keeps an event that the checker `check` rejects, so that the run lists it if it ends with another failure.
     pub fn withhold(&mut self, check: &'static str, node: usize, fact: Fact) {
         let now_ns = self.now_ns();
-        let failure = self.withheld_failure(check, node, now_ns, fact);
+        self.withhold_at(check, node, now_ns, fact);
+    }
+
+    /// Works like [`World::withhold`], for an event at an earlier time.
+    pub fn withhold_at(&mut self, check: &'static str, host: usize, at_ns: u64, fact: Fact) {
+        let failure = self.withheld_failure(check, host, at_ns, fact);
         self.withheld.push(failure);
+    }
+
+    /// Returns the events that invariants read, and collects no more.
+    pub fn close_event_feed(&mut self) -> Vec<FeedEvent> {
+        self.core.event_feed.close()
     }
 
     /// Returns the panics and crashes that servers have recovered from so far, or whose signal handlers still hang.
@@ -64,6 +77,8 @@ impl World<'_> {
     }
 
     fn withheld_failure(&self, check: &'static str, node: usize, at_ns: u64, fact: Fact) -> WithheldFailure<Installed> {
-        WithheldFailure::new(check, node as NodeId, self.core.start_count(node), at_ns, Body::Node(fact))
+        let is_node = self.core.machines.nodes().contains(&node);
+        let start_count = if is_node { self.core.start_count(node) } else { 1 };
+        WithheldFailure::new(check, node as NodeId, start_count, at_ns, Body::Node(fact))
     }
 }

@@ -539,8 +539,11 @@ fn occurrences_to_fail(call: &FaultPoint, situation: Situation) -> Vec<Occurrenc
 /// Returns the `allowed` faults that a short round can inject in addition to its main fault, such as partitions, pauses
 /// and clock jumps. This excludes crashes, upgrades, and the faults that need more than a machine and a time.
 pub fn background_faults(allowed: &[StepKind]) -> Vec<StepKind> {
-    let is_excluded =
-        |kind: &StepKind| NON_STANDALONE_FAULTS.contains(kind) || CRASHES.contains(kind) || *kind == StepKind::Upgrade;
+    let is_excluded = |kind: &StepKind| {
+        NON_STANDALONE_FAULTS.contains(kind)
+            || CRASHES.contains(kind)
+            || [StepKind::Upgrade, StepKind::Failpoint, StepKind::NewAddress].contains(kind)
+    };
     allowed.iter().copied().filter(|kind| !is_excluded(kind)).collect()
 }
 

@@ -33,7 +33,7 @@ use crate::{
 
 /// How long a thread is usually suspended while only the clients keep working. A busy host or a container's CPU quota
 /// can take the CPU away from a thread for this long.
-const SHORT_HOLD_TIME: RangeInclusive<Nanos> = Nanos::millis(10)..=Nanos::millis(250);
+pub(super) const SHORT_HOLD_TIME: RangeInclusive<Nanos> = Nanos::millis(10)..=Nanos::millis(250);
 
 /// How long a thread is suspended during an admin command, a clean stop or another fault.
 const LONG_HOLD_TIME: RangeInclusive<Nanos> = Nanos::millis(400)..=Nanos::secs(4);
@@ -61,7 +61,7 @@ const EXTRA_HOLDS_MAX: usize = 4;
 
 /// Rounds add optional `hold` steps, which suspend further threads, only while fewer than this many of the plan's steps
 /// wait for a function. The simulator supports twice as many, which leaves room for each round's main `hold` step.
-const OPTIONAL_FUNCTION_WAITS_MAX: usize = WATCHES / 2;
+pub(super) const OPTIONAL_FUNCTION_WAITS_MAX: usize = WATCHES / 2;
 
 /// A step that waits for a thread to reach a function waits this much longer than the recording run suggests.
 const FUNCTION_WAIT_MARGIN: Nanos = Nanos::millis(300);
@@ -94,6 +94,9 @@ impl ShortRounds<'_, '_, '_> {
     /// `during_hold` happen in the meantime. Returns the steps that must take effect for the coverage summary to count
     /// a hit.
     pub(super) fn add_hold(&mut self, aim: &Aim<'_>, during_hold: DuringHold, main_node: &str) -> AimSteps {
+        if let Some(steps) = self.try_queued_hold(aim, during_hold) {
+            return steps;
+        }
         let lasting = self.pick_hold_time(during_hold);
         if during_hold == DuringHold::Timers && self.chain.builder.stream.ratio(1, 2) {
             // A program's timers count from its start, which may have been only a moment ago.

@@ -32,7 +32,7 @@ use crate::{
         Installed, SystemFile,
         choices::{self, ChoiceKind},
         flat, knobs,
-        operator::ProcedureAction,
+        operator::{EventInvariant, ProcedureAction},
         secrets,
         settings::{Restart, StoredData},
         steps::{Action, StepKind},
@@ -146,7 +146,7 @@ pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
             is_server_failure && (checker == COMES_BACK || is_failure_on_machine_kind(excuse.name(0), failure))
         }
         Some(ExcuseTerm::Watchdog) => is_server_failure,
-        Some(ExcuseTerm::FailedCall) => is_server_failure || checker == NO_ALARMS,
+        Some(ExcuseTerm::FailedCall | ExcuseTerm::InjectedPanic) => is_server_failure || checker == NO_ALARMS,
         Some(ExcuseTerm::Loss) => !has_tag(checker, CheckerTag::UnaffectedByAllowedLoss),
         Some(ExcuseTerm::EmptyDisk) => checker == INVARIANTS,
         Some(ExcuseTerm::CommandInLoss) => [INVARIANTS, PROCEDURES_END].contains(&checker),
@@ -363,7 +363,11 @@ fn subject_need(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedF
 fn evidence_needs(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
     let checker = failure.verdict.check.as_str();
     let is_relevant = |obligation: &Term| match ObligationKind::from_term(obligation) {
-        Some(ObligationKind::Upgrade | ObligationKind::Rollback) => true,
+        Some(ObligationKind::Upgrade | ObligationKind::Rollback | ObligationKind::Failpoint) => true,
+        Some(ObligationKind::Invariant) => {
+            obligation.name(1) == EventInvariant::PROPERTY
+                && is_failure_about(SubjectKind::Invariant, obligation.name(0), failure)
+        }
         Some(ObligationKind::Fault) => {
             [StepKind::DiskFault, StepKind::DiskFull].iter().any(|kind| kind.as_str() == obligation.name(0))
         }
@@ -408,6 +412,7 @@ fn allowed_excuses(plan: &Plan<Installed>, needs: &Needs) -> Vec<Term> {
     let step_excuses = [
         (ExcuseTerm::DiskError, has_step(StepKind::DiskFault) || has_step(StepKind::DiskFull)),
         (ExcuseTerm::FailedCall, has_step(StepKind::FailedCall)),
+        (ExcuseTerm::InjectedPanic, has_step(StepKind::Failpoint)),
         (ExcuseTerm::Damage, has_step(StepKind::Damage)),
         (ExcuseTerm::Joining, starts_machines),
         (ExcuseTerm::EmptyDisk, empties_disks),

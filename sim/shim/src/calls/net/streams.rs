@@ -3,7 +3,7 @@
 //! Data normally passes through the real Unix socket that leads to the harness. The real calls never block, so a
 //! blocking call waits in the model and tries again. Small writes take a shortcut through shared memory.
 
-use super::{NetSocket, REAL_SEND_FLAGS, connect::make_unwritable, options};
+use super::{NetSocket, REAL_SEND_FLAGS, connect::make_unwritable, options, urgent};
 use crate::{
     calls::writes::partial_result,
     kernel::{
@@ -33,6 +33,27 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
         if !must_fill_buffer || total == buffers.length() {
             return Ok(total);
         }
+        let has_partial_reads = task.has_fix(Fix::PartialReads);
+        if has_partial_reads && (wait_for_rest(task, socket, flags).is_err() || urgent::is_at_mark(socket)) {
+            return Ok(total);
+        }
+    }
+}
+
+/// Waits for more data in a read that already has some. Any signal handler ends the wait.
+fn wait_for_rest(task: &mut Task, socket: NetSocket, flags: u32) -> Result<()> {
+    let until_ns = receive_deadline_ns(task, socket);
+    while socket.may_block(flags) && real::poll(socket.fd, POLLIN, 0) == Ok(0) {
+        let key = Key::of_socket(socket.model(task).inode);
+        waits::for_change_on(task, key, until_ns, OnSignal::Interrupt)?;
+    }
+    Ok(())
+}
+
+fn receive_deadline_ns(task: &mut Task, socket: NetSocket) -> u64 {
+    match socket.model(task).timeouts_ns {
+        [0, _] => NEVER,
+        [timeout_ns, _] => waits::deadline_after(task, timeout_ns),
     }
 }
 
@@ -61,27 +82,28 @@ fn receive_available(task: &mut Task, socket: NetSocket, buffers: Buffers, flags
     }
 }
 
-/// Makes a blocking read of `length` bytes wait until as many bytes are queued as `SO_RCVLOWAT` asks for. The wait also
-/// ends if no more data can arrive, because the buffer is full or the peer has closed the connection.
+/// Makes a blocking read of `length` bytes wait until as many bytes are queued as `SO_RCVLOWAT` asks for, or all for a
+/// peek with `MSG_WAITALL`. The wait also ends if the buffer is full, or the peer has closed the connection.
 ///
 /// `poll`, `select` and epoll ignore the mark, because readiness comes from a real Unix socket, which has no such mark.
 fn wait_for_low_water_mark(task: &mut Task, socket: NetSocket, length: usize, flags: u32) -> Result<()> {
     // Linux treats a negative mark as the highest possible one.
     let mark = options::integer_option(socket.model(task), (SOL_SOCKET, SO_RCVLOWAT));
-    let wanted = mark.map_or(1, |mark| mark as u32 as usize).min(length);
+    let has_partial_reads = task.has_fix(Fix::PartialReads);
+    let peeks_at_all = has_partial_reads && flags & (MSG_WAITALL | MSG_PEEK) == MSG_WAITALL | MSG_PEEK;
+    let wanted = if peeks_at_all { length } else { mark.map_or(1, |mark| mark as u32 as usize).min(length) };
     if wanted <= 1 || !task.has_fix(Fix::LowWaterMark) || !socket.may_block(flags) {
         return Ok(());
     }
 
-    let [receive_timeout_ns, _] = socket.model(task).timeouts_ns;
-    let until_ns = match receive_timeout_ns {
-        0 => NEVER,
-        timeout_ns => waits::deadline_after(task, timeout_ns),
-    };
-    let is_peer_sending = || real::poll(socket.fd, POLLRDHUP, 0) == Ok(0);
+    let until_ns = receive_deadline_ns(task, socket);
+    let endings = if has_partial_reads { POLLRDHUP | POLLPRI } else { POLLRDHUP };
+    let is_peer_sending = || real::poll(socket.fd, endings, 0) == Ok(0);
     while queued_bytes(socket) < wanted && !socket.model(task).is_full && is_peer_sending() {
         let key = Key::of_socket(socket.model(task).inode);
-        if let Err(error) = waits::for_change_on(task, key, until_ns, OnSignal::for_deadline(until_ns)) {
+        let has_part = has_partial_reads && queued_bytes(socket) > 0;
+        let on_signal = if has_part { OnSignal::Interrupt } else { OnSignal::for_deadline(until_ns) };
+        if let Err(error) = waits::for_change_on(task, key, until_ns, on_signal) {
             // After a timeout or a signal, the read returns whatever has arrived.
             return if queued_bytes(socket) == 0 { Err(error) } else { Ok(()) };
         }

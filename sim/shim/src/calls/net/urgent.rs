@@ -51,3 +51,27 @@ pub fn prepare_read(task: &mut Task, socket: NetSocket) -> Result<()> {
         None => Ok(()),
     }
 }
+
+/// Whether the next byte of the stream is the urgent one.
+pub(super) fn is_at_mark(socket: NetSocket) -> bool {
+    // SAFETY: the call writes one `int`.
+    let answer = unsafe { real::call_with_output::<i32>(|out| sys!(__NR_ioctl, socket.fd, SIOCATMARK, out)) };
+    answer == Ok(1)
+}
+
+/// If `fd` is a TCP socket with urgent data out of band, returns the number of bytes before that.
+#[inline(never)]
+pub fn bytes_before_mark(task: &mut Task, fd: Fd) -> Option<usize> {
+    let socket = super::find(task, fd).filter(|_| task.has_fix(Fix::PartialReads))?;
+    if real::poll(fd, POLLPRI, 0) != Ok(1) || options::is_enabled(socket.model(task), (SOL_SOCKET, SO_OOBINLINE)) {
+        return None;
+    }
+    if is_at_mark(socket) {
+        return Some(0);
+    }
+    // A peek stops at the mark. Its bytes are not needed, so all parts share one buffer.
+    let mut scratch = [0; 2048];
+    // SAFETY: nothing else uses the buffer, and the call gets its length.
+    let parts = [unsafe { lend_bytes(&raw mut scratch) }; 256];
+    real::receive(fd, &parts, Bytes::ZERO, MSG_PEEK | MSG_DONTWAIT).ok().map(|(count, _)| count)
+}

@@ -7,11 +7,11 @@ use harness::plan::Nanos;
 use machine::cluster::HostId;
 use serde::{Deserialize, Serialize};
 
-use super::{ExitContext, Servers};
+use super::{ExitContext, Servers, threads::is_follow_up};
 use crate::{
     facts::excuse::{ExcuseReason, Excused},
     log_tail::{self, CrashReport},
-    run::parts::calls,
+    run::parts::{calls, failpoints},
 };
 
 /// A server's exit or crash within this time after an I/O error is attributed to that error.
@@ -74,8 +74,8 @@ impl Servers {
         }
     }
 
-    /// Returns the injected error that explains why a server has just exited or crashed, if any: a disk error, or a
-    /// system call that a step made fail since the server started. `reason` is the explanation from its log.
+    /// Returns the injected error that explains why a server has just exited or crashed, if any: a disk error, the
+    /// panic of a failpoint, or a system call that a step made fail. `reason` is the explanation from its log.
     pub(super) fn injected_cause(
         &self,
         context: &mut ExitContext<'_, '_>,
@@ -88,6 +88,11 @@ impl Servers {
         }
 
         let ExitContext { core, logs, .. } = context;
+        let follows_panic = logs.injected_panic_ns(node).is_some() && is_follow_up(reason);
+        if follows_panic || failpoints::names_injected_panic(core, node, reason) {
+            return Some(ExcuseReason::InjectedPanic(Excused::Ends));
+        }
+
         let started_ns = self.by_node[node].started_ns;
         let failed_ns = core.cluster.failed_call_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns)?;
         let elapsed_ns = core.now_ns() - failed_ns;

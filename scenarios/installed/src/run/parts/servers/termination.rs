@@ -314,6 +314,9 @@ impl Servers {
         let was_joining_under_faults = server.procedure_variables.is_some() && context.faults.any_injected();
         let is_recent = |at_ns: u64| at_ns >= server.started_ns && now_ns - at_ns <= STOP_TIMEOUT.0;
         let lost_a_process = context.faults.process_killed_ns(node).is_some_and(is_recent);
+        // A panic hook or a supervisor may exit with a message of its own. Any other panic still fails the run.
+        let panicked_ns = context.logs.injected_panic_ns(node);
+        let gave_up_after_panic = panicked_ns.is_some_and(|at_ns| now_ns - at_ns <= ERROR_EFFECT_WINDOW.0);
 
         if policy_allows_exit {
             context.core.excuse(ExcuseReason::RestartPolicy, &[node]);
@@ -321,6 +324,8 @@ impl Servers {
             context.core.excuse(ExcuseReason::Joining, &[node]);
         } else if lost_a_process && !context.logs.has_panic(node) {
             context.core.excuse(ExcuseReason::KilledProcess, &[node]);
+        } else if gave_up_after_panic {
+            context.core.excuse(ExcuseReason::InjectedPanic(Excused::Ends), &[node]);
         } else {
             self.excuse_injected_error(context, node, manner, reason);
         }

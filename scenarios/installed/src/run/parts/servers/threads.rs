@@ -10,7 +10,10 @@ use crate::{
     check::PROGRAMS_GO_ON,
     facts::{excuse::Excused, frozen},
     log_tail::{self, ThreadFailure},
-    run::{core::Core, parts::calls},
+    run::{
+        core::Core,
+        parts::{calls, failpoints},
+    },
     spec::terms::Notice,
 };
 
@@ -33,6 +36,10 @@ impl Servers {
         for (node, at_ns, failure) in context.logs.take_thread_failures() {
             match failure {
                 ThreadFailure::Exception(line) => context.core.record_notice(Notice::ThreadException, node, &line),
+                // The system file is at fault, and the run has already stopped without a verdict.
+                ThreadFailure::Panic { message, .. }
+                    if message.contains(failpoints::UNSUPPORTED_RETURN)
+                        && failpoints::current(context.core, node).is_some() => {}
                 ThreadFailure::Panic { message, .. } if self.is_panic_excused(context, node, &message) => {
                     self.by_node[node].tolerated_panic_start = Some(context.core.start_count(node));
                     context.core.record_notice(Notice::ExcusedPanic, node, &message);
@@ -80,6 +87,6 @@ impl Servers {
     }
 }
 
-fn is_follow_up(message: &str) -> bool {
+pub(super) fn is_follow_up(message: &str) -> bool {
     FOLLOW_UP_ERRORS.iter().any(|error| message.contains(error))
 }

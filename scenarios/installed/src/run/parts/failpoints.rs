@@ -1,0 +1,91 @@
+//! Passes the failpoint of a step to a server, and recognises the panics that it causes.
+//!
+//! fail-rs reads `$FAILPOINTS` only when a program starts, so turning a point on or off takes a restart. A server has
+//! one point at a time. Each call of [`EVALUATION`] is therefore a hit of that point.
+
+use machine::Program;
+
+use crate::{
+    check::evidence::ObligationStatus,
+    facts::Fact,
+    run::core::{Core, Stop, fail},
+    spec::{
+        failpoints::Failpoint,
+        obligations::ObligationKind,
+        steps::Action,
+        terms::{CoverageGap, UnmetReason},
+    },
+};
+
+/// The function that fail-rs calls for a point that has an action, and for no other.
+pub const EVALUATION: &str = "fail::FailPoint::eval";
+
+/// The start of the panic message of a point that has no closure to return from.
+pub const UNSUPPORTED_RETURN: &str = "Return is not supported for the fail point";
+
+const VARIABLE: &str = "FAILPOINTS";
+
+/// Returns the point and the action of the step at `position`, if it is a `failpoint` step.
+pub fn of_step(core: &Core<'_>, position: usize) -> Option<Failpoint> {
+    let Action::Failpoint { name, action, .. } = &core.plan.steps[position].action else { return None };
+    Some(Failpoint { name: name.clone(), action: action.clone() })
+}
+
+/// Returns the point that the latest start of a machine's server got.
+pub fn current(core: &Core<'_>, host: usize) -> Option<Failpoint> {
+    of_step(core, core.failpoint_step(host)?)
+}
+
+/// Turns the point on in a server's environment, after those that the system file sets there.
+pub fn turn_on(program: &mut Program, Failpoint { name, action }: &Failpoint) {
+    let earlier = program.variables().get(VARIABLE).map(|points| format!("{points};")).unwrap_or_default();
+    program.environment.push((VARIABLE.to_owned(), format!("{earlier}{name}={action}")));
+}
+
+/// Whether `text` has the message of a panic that the server's current point causes.
+pub fn names_injected_panic(core: &Core<'_>, host: usize, text: &str) -> bool {
+    let messages = current(core, host).map(|point| point.panic_messages()).unwrap_or_default();
+    messages.iter().any(|message| !message.is_empty() && text.contains(message))
+}
+
+/// Whether a log line announces a panic in fail-rs itself, whose message is on the next line.
+pub fn announces_injected_panic(core: &Core<'_>, host: usize, line: &str) -> bool {
+    let may_panic = current(core, host).is_some_and(|point| !point.panic_messages().is_empty());
+    may_panic && line.split_once("panicked at ").is_some_and(|(_, location)| location.contains("/fail-0."))
+}
+
+/// Stops the run without a verdict if a log line shows that the server's current point cannot return.
+pub fn check_return_is_supported(core: &Core<'_>, host: usize, line: &str) -> Result<(), Stop> {
+    match current(core, host) {
+        Some(Failpoint { name, .. }) if line.contains(UNSUPPORTED_RETURN) => {
+            let remedy = "give its `fail_point!` a closure, or remove `return` from `failpoints`";
+            fail(
+                "failpoints",
+                format!("the failpoint `{name}` of `{}` cannot return; {remedy}", core.machine_name(host)),
+            )
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Records that a node's server has reached its current point.
+pub fn record_first_hit(core: &mut Core<'_>, node: usize, point: &Failpoint) {
+    core.obligations.meet(ObligationKind::Failpoint.qualified(&point.name, &core.system.nodes[node].kind));
+    core.record_fact(node, Fact::FailpointReached { name: point.name.as_str().into() });
+}
+
+/// Records, at the end of a run, the points that were on and had no hit. `is_observed` says whether a node's hits would
+/// have been seen.
+pub fn record_misses(core: &mut Core<'_>, is_observed: impl Fn(&mut Core<'_>, usize) -> bool) {
+    for position in core.effective_steps_until(u64::MAX).collect::<Vec<_>>() {
+        let Some((point, node)) = of_step(core, position).zip(core.target_node(position)) else { continue };
+        let kind = &core.system.nodes[node].kind;
+        let status = if is_observed(core, node) {
+            ObligationStatus::Lacking(UnmetReason::NeverHit.into())
+        } else {
+            core.record_gap(CoverageGap::UnobservedFailpoint.with(&[&point.name, kind]));
+            ObligationStatus::Met
+        };
+        core.obligations.set_status(ObligationKind::Failpoint.qualified(&point.name, kind), status);
+    }
+}

@@ -1,0 +1,70 @@
+//! Executes the `failpoint` step: restarts a server with the point, follows its hits, and restarts it without the point.
+//!
+//! The second restart could hide what the point did to the server's memory, such as a lock that stays taken. So an
+//! action that has used up its hits ends without one.
+
+use harness::plan::Nanos;
+
+use super::World;
+use crate::run::{
+    core::Task,
+    parts::{failpoints, faults::ActiveFault},
+};
+
+/// Turns on the failpoint of the step at `position`, instead of any earlier one on the node.
+pub fn begin(world: &mut World<'_>, position: usize, node: usize, lasting: Nanos) {
+    if let Some(earlier) = world.faults.failpoint_step(node) {
+        end_early(world, earlier);
+    }
+    world.faults.begin(&mut world.core, position, ActiveFault::Failpoint(node), lasting);
+    // A server that is down gets the point at its next start.
+    world.stop_server(node, Nanos::ZERO);
+}
+
+/// Restarts a node's server if it still has the point of a step that has ended.
+pub fn clear(world: &mut World<'_>, node: usize) {
+    let has_ended = world.core.failpoint_step(node).is_some_and(|position| !world.faults.is_active(position));
+    if has_ended && !world.core.is_failpoint_spent(node) {
+        world.stop_server(node, Nanos::ZERO);
+    }
+}
+
+/// Waits for the first hit of a server that has just started, if it has a point.
+pub fn await_first_hit(world: &mut World<'_>, node: usize) {
+    if world.core.failpoint_step(node).is_some() {
+        let so_far = 0;
+        world.function_entries.await_failpoint(&mut world.core, node, so_far, 1);
+    }
+}
+
+/// Handles the awaited hit with this `number`.
+pub fn on_hit(world: &mut World<'_>, node: usize, number: u64) {
+    let core = &mut world.core;
+    let Some((position, point)) = core.failpoint_step(node).zip(failpoints::current(core, node)) else { return };
+    if number == 1 {
+        failpoints::record_first_hit(core, node, &point);
+    }
+    // The points that the system file turns on itself would count as hits too.
+    let has_other_points = core.system.text.contains("FAILPOINTS");
+    match point.last_hit().filter(|_| !has_other_points) {
+        Some(last) if last > number => world.function_entries.await_failpoint(core, node, number, last),
+        Some(_) => {
+            core.mark_failpoint_spent(node);
+            end_early(world, position);
+        }
+        None => {}
+    }
+}
+
+fn end_early(world: &mut World<'_>, position: usize) {
+    world.core.cancel_tasks(|task| task == Task::EndFault(position));
+    world.faults.end(&mut world.core, position);
+}
+
+impl World<'_> {
+    /// Records the failpoints that were on, and had no hit. Call it at the end of the run.
+    pub fn record_missed_failpoints(&mut self) {
+        let watcher = &self.function_entries;
+        failpoints::record_misses(&mut self.core, |core, node| watcher.observes_failpoints(core, node));
+    }
+}
