@@ -4,10 +4,11 @@ use std::fs;
 
 use crate::{
     calls::{system, with_saver},
+    compilers::built,
     holds::DROP,
     outcome::{
         AS_RECORDED,
-        Sign::{Explored, Impossible, Not, Quotes},
+        Sign::{Explored, Fact, Impossible, Not, Quotes},
         expect,
     },
 };
@@ -77,4 +78,13 @@ fn a_word_that_names_nothing_does_not_pass() {
     expect(run("*"), 2, &[]);
     folder.write("system.toml", "[node.db]\ncommand = 'exec sleep infinity'\nready = 'true'\n[run]\ntime = '2s'");
     expect(run("failed-call"), 3, &[Impossible(&["focus", "failed-call"], &["nothing-to-focus"])]);
+}
+
+#[test]
+fn a_hold_during_which_nothing_else_runs_is_not_tried() {
+    let source = "int usleep(int); void work(void) { usleep(10000); } int main(void) { for (;;) work(); }";
+    let folder = built(("server.c", source), "cc", &[]);
+    folder.write("system.toml", "[node.db]\ncommand = 'exec /here/server'\nready = 'true'\n[run]\ntime = '2s'\n");
+    let found = expect(folder.line("run system.toml --focus work --focus hold --seeds 1..2"), 0, &[]);
+    assert!(!found.has(Fact("held", 0)) && !found.has(Explored("hold point", "")), "{found}");
 }

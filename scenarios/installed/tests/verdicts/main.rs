@@ -3,6 +3,7 @@
 //! The README's test command runs the tests that `ci/src/quick.rs` lists. The slow tests in `python` and `races` belong
 //! to the `systems` step, and the other slow tests to `slow-tests`.
 
+mod addresses;
 mod assertions;
 mod blame;
 mod breadth;
@@ -25,10 +26,12 @@ mod dates;
 mod differences;
 mod earliest;
 mod ends;
+mod event_invariants;
 mod evidence;
 mod excuses;
 mod flakiness;
 
+mod failpoints;
 mod failures;
 mod fixes;
 mod focus;
@@ -46,6 +49,7 @@ mod kernels;
 mod known;
 mod lags;
 mod last_checks;
+mod linux;
 mod loops;
 mod losses;
 mod lost_status;

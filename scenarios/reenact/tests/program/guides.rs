@@ -234,7 +234,7 @@ fn a_flaky_test_goes_from_its_failure_to_a_confirmed_fix() {
 #[test]
 #[ignore = "slow: it builds tokio"]
 fn a_cargo_project_keeps_its_failure_as_a_test() {
-    // This workspace has already downloaded tokio.
+    // This workspace has already downloaded tokio and fail-rs.
     follow_with(&["docs/cargo.md"], &[("CARGO_NET_OFFLINE", Path::new("true"))]);
 }
 
