@@ -59,6 +59,8 @@ failpoints::sites! {
         STALE_MERGE_SOURCE_IS_NEEDED: Mark = "stale-merge-source-is-needed";
         /// An unsafe recovery destroys a peer that its own region no longer lists.
         STALE_PEER_IS_NO_MEMBER: Mark = "stale-peer-is-no-member";
+        /// An unsafe recovery destroys a removed peer that covers a gap, although its old membership has a majority.
+        REMOVED_PEER_COVERS_A_GAP: Mark = "removed-peer-covers-a-gap";
         /// An unsafe recovery destroys a peer in whose range another region waits for a snapshot.
         STALE_PEER_BLOCKS_A_SNAPSHOT: Mark = "stale-peer-blocks-a-snapshot";
         /// An unsafe recovery finds a gap that a split may fill, because a peer still has to apply

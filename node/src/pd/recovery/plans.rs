@@ -151,7 +151,16 @@ pub(super) fn demotions(survey: &Survey<'_>, destroyed: &Destroyed, with_orphans
         let is_stuck = !survey.can_elect(region, false);
         let is_source = is_stuck && !survey.is_newest(peer) && survey.is_pending_merge_source(peer);
         mark!(survey.points, site::STALE_MERGE_SOURCE_IS_NEEDED, is_source);
-        if is_stuck && !survey.is_newest(peer) && !is_source {
+        // A removed peer may still see a majority in its old membership, but it never catches up. It would keep its
+        // range from getting an empty region until another peer tells it of its removal.
+        let blocks_a_gap = !is_stuck
+            && survey.has_missed_its_removal(peer)
+            && survey.covers_a_hole(region)
+            && !survey.is_pending_merge_source(peer);
+        if blocks_a_gap {
+            mark!(survey.points, site::REMOVED_PEER_COVERS_A_GAP);
+            plans.entry(peer.store).or_default().tombstones.push(region.id);
+        } else if is_stuck && !survey.is_newest(peer) && !is_source {
             let is_same = |newest: &ReportedPeer<'_>| newest.region().id == region.id;
             mark!(survey.points, site::STALE_PEER_IS_NO_MEMBER, survey.newest.iter().any(is_same));
             let is_bare = |other: &ReportedPeer<'_>| other.store == peer.store && !other.report.is_initialized();

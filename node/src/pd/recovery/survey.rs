@@ -178,6 +178,14 @@ impl<'a> Survey<'a> {
         newest.is_some_and(|newest| newest.region().peer(peer.report.peer.id).is_some())
     }
 
+    /// Whether a later membership of the peer's own region does not list it.
+    pub(super) fn has_missed_its_removal(&self, peer: &ReportedPeer<'_>) -> bool {
+        let newest = self.newest.iter().map(ReportedPeer::region).find(|newest| newest.id == peer.region().id);
+        newest.is_some_and(|newest| {
+            peer.region().epoch.conf_ver < newest.epoch.conf_ver && newest.peer(peer.report.peer.id).is_none()
+        })
+    }
+
     /// Whether a merge still needs this stale peer. Its region was merged into a newer one that
     /// lags behind on this store. That one will apply the merge from its log, which needs this
     /// peer, or receive a snapshot.
@@ -287,6 +295,11 @@ impl<'a> Survey<'a> {
             holes.push((from, bytes::Bytes::new(), last));
         }
         holes
+    }
+
+    /// Whether a part of the range of `region` belongs to none of the newest regions.
+    pub(super) fn covers_a_hole(&self, region: &Region) -> bool {
+        self.holes().into_iter().any(|(start, end, _)| region.overlaps(&Region { start, end, ..Region::default() }))
     }
 
     /// Returns the peers whose range overlaps `region`.

@@ -520,6 +520,21 @@ fn a_stuck_peer_does_not_keep_its_range() {
 }
 
 #[test]
+fn a_removed_peer_that_sees_a_majority_is_destroyed_only_if_it_covers_a_gap() {
+    let old = region(1, "", "", 1, "1 2 3");
+    for (end, stages, regions) in [
+        ("m", "collect-report demote-failed-voter create-empty-region finished", "2:1[,m) 4:1[,m) 4:1002[m,)"),
+        ("", "collect-report finished", "1:1[,) 2:1[,) 4:1[,)"),
+    ] {
+        let new = Region { epoch: Epoch { conf_ver: 3, version: 2 }, ..region(1, "", end, 2, "2 3 4") };
+        let peers = vec![peer(&old, 1, 5, 9), peer(&new, 2, 5, 20), peer(&new, 4, 5, 20)];
+        let mut cluster = TestCluster::new(peers, &[3], &[1, 2, 4], &[]);
+        assert_eq!(cluster.run(), stages);
+        assert_eq!(cluster.regions(), regions);
+    }
+}
+
+#[test]
 fn a_split_between_two_reports_does_not_fail_the_recovery() {
     let whole = region(1, "", "", 1, "1");
     let (left, right) = (region(2, "", "m", 2, "1 2:learner"), region(1, "m", "", 2, "1"));
