@@ -17,6 +17,8 @@ failpoints::sites! {
         ROLLBACK_IS_LOST: Mark = "rollback-is-lost";
         /// A force leader has committed nothing for 10 s, because a fault is still active.
         FORCE_LEADER_IS_CUT_OFF: Mark = "force-leader-is-cut-off";
+        /// A region took no writes while a filter or a held task affected a peer, and has removed that peer since.
+        HELD_PEER_WAS_REMOVED: Mark = "held-peer-was-removed";
         /// Only lost stores knew a replica of a region.
         REPLICA_IS_FORGOTTEN: Mark = "replica-is-forgotten";
         /// The placement driver has died before it reported the record of a store.

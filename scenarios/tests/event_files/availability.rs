@@ -5,7 +5,7 @@ use scenarios::event::{OpOutcome, SimulatorEvent};
 
 use super::{
     Case, passes,
-    run_builder::{RunBuilder, put, region},
+    run_builder::{RunBuilder, put, region, with_peers},
     violates,
 };
 
@@ -25,6 +25,27 @@ pub fn cases() -> Vec<Case> {
             writes_fail(run, 100);
             fault(run, 1, "ended: isolate");
             writes_fail(run, 100);
+        }),
+        violates(CHECK, "no-writes", "a peer with a held task is removed, and writes still fail", |run| {
+            boot(run);
+            fault(run, 3, "lasts: hold-task");
+            writes_fail(run, 10);
+            remove_third_peer(run);
+            writes_fail(run, 100);
+        }),
+        violates(CHECK, "no-writes", "a peer without a fault is removed while writes fail", |run| {
+            boot(run);
+            writes_fail(run, 80);
+            remove_third_peer(run);
+            writes_fail(run, 20);
+        }),
+        passes(CHECK, "a peer is removed right after its held task continues", |run| {
+            boot(run);
+            fault(run, 3, "lasts: hold-task");
+            writes_fail(run, 100);
+            fault(run, 3, "ended: hold-task");
+            remove_third_peer(run);
+            writes_fail(run, 1);
         }),
         passes(CHECK, "two of three stores have a fault", |run| {
             boot(run);
@@ -49,6 +70,10 @@ fn boot(run: &mut RunBuilder) {
         run.fact(node, lifecycle::Fact::Identified { store: u64::from(node) });
     }
     run.changed(1, &region(1, "", "", 1), "create", 5);
+}
+
+fn remove_third_peer(run: &mut RunBuilder) {
+    run.changed(1, &with_peers(&region(1, "", "", 1), 2, &[(11, 1), (12, 2)]), "conf-change", 6);
 }
 
 fn fault(run: &mut RunBuilder, node: u16, kind: &'static str) {

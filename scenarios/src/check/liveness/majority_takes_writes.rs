@@ -3,10 +3,11 @@
 //! The check applies during faults, not only after them. A process is healthy if it is running and no fault affects it.
 //! If a majority of a region, the placement driver and a client have all been healthy for [`LIMIT_NS`], the client's
 //! writes to the region must not have failed for that whole time. A message filter or a suspended task can leave a
-//! leader sending heartbeats and nothing else, so the checker skips regions with such a peer.
+//! leader sending heartbeats and nothing else, so the checker skips regions that had such a peer during that time.
 
 use std::sync::Arc;
 
+use failpoints::mark;
 use node::{
     fact::Fact,
     region::{Region, RegionId, StoreId, has_majority},
@@ -22,6 +23,7 @@ use crate::{
         Body, ClientEvent, Event, NodeId, OpOutcome, Request, SimulatorEvent, Topic, client::FIRST_CLIENT_OF_STEPS,
     },
     plan::knobs,
+    site::check as site,
 };
 
 pub const MAJORITY_TAKES_WRITES: CheckSpec<Store> = CheckSpec {
@@ -49,6 +51,8 @@ struct MajorityTakesWrites {
     regions: SortedVectorMap<RegionId, Arc<Region>>,
     /// When the writes to a region began to fail. A write that succeeds removes the region.
     failing_since: SortedVectorMap<RegionId, u64>,
+    /// Until when a filter or a held task affected a peer that has left the region since.
+    held_up_until_ns: SortedVectorMap<RegionId, u64>,
     judged: u64,
 }
 
@@ -130,7 +134,8 @@ impl Check<Store> for MajorityTakesWrites {
             Body::Node(Fact::Region(region::Fact::Changed { region, .. })) if region.is_initialized() => {
                 let known = self.regions.entry(region.id).or_insert_with(|| region.clone());
                 if (known.epoch.version, known.epoch.conf_ver) < (region.epoch.version, region.epoch.conf_ver) {
-                    *known = region.clone();
+                    let before = std::mem::replace(known, region.clone());
+                    self.note_removed_peers(&before, region, event.time_ns);
                 }
                 Ok(())
             }
@@ -170,6 +175,15 @@ impl MajorityTakesWrites {
         holders.max_by_key(|region| region.epoch.version).cloned()
     }
 
+    /// A fault of a removed peer explains the failed writes before its removal, but none after it.
+    fn note_removed_peers(&mut self, before: &Region, after: &Region, now_ns: u64) {
+        let removed = before.peers.iter().filter(|peer| after.peer(peer.id).is_none());
+        for health in removed.filter_map(|peer| self.nodes.get(self.stores.get(&peer.store)?)) {
+            let until_ns = self.held_up_until_ns.entry(after.id).or_default();
+            *until_ns = health.narrow_until_ns.min(now_ns).max(*until_ns);
+        }
+    }
+
     fn write_failed(&mut self, event: &Event, region: &Region, context: &CheckContext) -> Judged {
         let now_ns = event.time_ns;
         let since_ns = *self.failing_since.entry(region.id).or_insert(now_ns);
@@ -190,6 +204,10 @@ impl MajorityTakesWrites {
         let is_held_up = peers.any(|health| health.narrow_until_ns > limit_ns);
         if is_held_up || !has_healthy_majority || !is_healthy(self.placement.as_ref()) || !is_healthy(Some(&event.node))
         {
+            return Ok(());
+        }
+        if self.held_up_until_ns.get(&region.id).is_some_and(|&until_ns| until_ns > limit_ns) {
+            mark!(context.marks(), site::HELD_PEER_WAS_REMOVED);
             return Ok(());
         }
         let seconds = (now_ns - since_ns) / 1_000_000_000;
