@@ -14,7 +14,7 @@ const MACHINE: &str = "client-epilogue";
 /// Only the end of each output stream is kept, since a program may print in an endless loop.
 const KEPT_BYTES: usize = 64 << 10;
 
-/// What a program did after the end of a run.
+/// The output and the exit status of a program that ran after all others.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Epilogue {

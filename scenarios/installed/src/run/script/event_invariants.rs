@@ -31,7 +31,7 @@ use crate::{
 /// Computing takes no simulated time, so only a command that waits for something reaches this.
 const TIMEOUT: Nanos = Nanos::secs(600);
 
-/// What an invariant's command says about the events.
+/// The answer of an invariant's command.
 enum Answer<'a> {
     Checked(u64),
     Broken(&'a FeedEvent, String),

@@ -1,4 +1,4 @@
-//! Executes the `failpoint` step: restarts a server with the point, follows its hits, and restarts it without the point.
+//! Executes the `failpoint` step: restarts a server with the point, follows its hits, and restarts it without.
 //!
 //! The second restart could hide what the point did to the server's memory, such as a lock that stays taken. So an
 //! action that has used up its hits ends without one.

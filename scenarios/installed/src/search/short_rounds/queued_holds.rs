@@ -30,7 +30,7 @@ const COMMAND_TIME: Nanos = Nanos::millis(50);
 /// The longest wait for an answer to a client, which covers a gap between two bursts.
 const ANSWER_WAIT: Nanos = Nanos::secs(2);
 
-/// The waiting request may not need the function, and the program may serve the other one first. So a round tries again.
+/// The waiting request may not need the function, and the program may serve the other one first, so a round repeats.
 const ATTEMPTS_MAX: usize = 4;
 
 impl ShortRounds<'_, '_, '_> {
