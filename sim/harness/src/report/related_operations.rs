@@ -13,11 +13,16 @@ pub fn lines(history: &RunHistory) -> Vec<String> {
     // If the violation names no object, every event counts as related, so the flag means nothing.
     let is_related = |moment: &Moment| moment.related && !history.focus.is_empty();
     let mut moments: Vec<&Moment> = history.moments.iter().filter(|moment| moment.kind == Kind::Client).collect();
-    moments.retain(|moment| moment.contradicted.is_some() || is_related(moment));
+    // Some checkers report a violation long after its event.
+    let violation = history.moments.iter().rfind(|moment| moment.kind == Kind::Violation);
+    let violation_ns = violation.map_or(u64::MAX, |moment| moment.time_ns);
+    moments.retain(|moment| moment.contradicted.is_some() || (is_related(moment) && moment.time_ns <= violation_ns));
+    let contradicted = moments.iter().filter(|moment| moment.contradicted.is_some());
+    let last_ns = contradicted.map(|moment| moment.time_ns).max().unwrap_or(u64::MAX);
 
-    // Prefer contradicted operations, and after that the latest ones. This relies on a stable sort.
+    // Prefer contradicted operations, and after that the latest ones before them. This relies on a stable sort.
     moments.reverse();
-    moments.sort_by_key(|moment| moment.contradicted.is_none());
+    moments.sort_by_key(|moment| (moment.contradicted.is_none(), moment.time_ns > last_ns));
     moments.truncate(OPERATIONS_MAX);
 
     // Undo the first reversal, so that operations with the same time are not listed backwards.
