@@ -210,6 +210,12 @@ impl<'b, 'a> Chain<'b, 'a> {
     /// The final checks then have to get the data from the disks. This also ensures that the plan contains a power loss
     /// if the system file allows one.
     pub fn finish_with_crash(mut self, nodes: &[String]) {
+        self.add_last_crash(nodes);
+        self.finish();
+    }
+
+    /// Appends the crash of [`Chain::finish_with_crash`].
+    pub fn add_last_crash(&mut self, nodes: &[String]) {
         let allows_power_loss = self.builder.allows(StepKind::PowerLoss);
         if allows_power_loss && self.builder.stream.ratio(1, 3) {
             self.work_briefly();
@@ -219,7 +225,6 @@ impl<'b, 'a> Chain<'b, 'a> {
         } else {
             self.crash_with_any_kind(nodes);
         }
-        self.finish();
     }
 
     /// Appends an `idle` step, during which no client runs, and lets the plan's steps outlast `time` by that much more.

@@ -34,6 +34,12 @@ enum Subject<'a> {
     Address,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Moves {
+    Rolling,
+    Simultaneous,
+}
+
 impl<'a> PlanBuilder<'a> {
     /// Adds the steps of plan `number` of the family. Consecutive plans continue in the list of subjects.
     pub fn add_declared_fault_steps(&mut self, number: u64) {
@@ -63,13 +69,23 @@ impl<'a> PlanBuilder<'a> {
             chain.work_briefly();
             match subject {
                 Subject::Failpoint(point) => chain.add_failpoint_round(point, &machines),
-                Subject::Address => chain.add_address_round(&machines),
+                Subject::Address => {
+                    let moves = if chain.builder.stream.ratio(2, 3) { Moves::Rolling } else { Moves::Simultaneous };
+                    chain.add_address_round(&machines, moves);
+                }
             }
             chain.then(Action::Heal { node: None });
             chain.work(1);
             chain.check();
         }
-        chain.finish_with_crash(&nodes[..1]);
+        chain.add_last_crash(&nodes[..1]);
+
+        // A restart makes a program resolve its peers again, so no crash follows the last moves.
+        for (_, machines) in subjects.iter().filter(|(subject, _)| matches!(subject, Subject::Address)) {
+            chain.work_for(2);
+            chain.add_address_round(machines, Moves::Rolling);
+        }
+        chain.finish();
     }
 
     fn opted_in_nodes(&self, kind: StepKind) -> Vec<&'a Node> {
@@ -135,13 +151,12 @@ impl Chain<'_, '_> {
     }
 
     /// Appends steps that move the machines one after another, as a rolling update does, or all at once.
-    fn add_address_round(&mut self, machines: &[String]) {
-        let is_rolling = self.builder.stream.ratio(2, 3);
+    fn add_address_round(&mut self, machines: &[String], moves: Moves) {
         let reuses = self.builder.stream.ratio(1, 2);
         for machine in machines {
             let down = self.builder.short_outage();
             self.then(Action::NewAddress { node: Target::new(machine), down, reuses });
-            if is_rolling {
+            if moves == Moves::Rolling {
                 self.delay(down);
                 self.work_for(4);
             }

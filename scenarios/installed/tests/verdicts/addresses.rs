@@ -33,6 +33,15 @@ fn only_a_peer_that_resolves_the_name_again_finds_the_machine() {
 }
 
 #[test]
+fn the_search_finds_a_stale_address() {
+    let folder = Folder::new("");
+    for (host, status) in [("db", 0), (RESOLVED_ONCE, 1)] {
+        folder.write("system.toml", &system(host, DYNAMIC).replace("faults = []", "faults = ['kill']"));
+        expect(folder.line("run system.toml --seed 5"), status, &[]);
+    }
+}
+
+#[test]
 fn another_machine_can_get_the_old_address() {
     let system = "[node.db]\ncount = 2\naddress = 'dynamic'\nready = 'true'\n\
         command = 'echo $NODE has $(getent ahostsv4 $NODE | head -1); exec sleep 1d'\n[run]\ntime = '1s'\n";
