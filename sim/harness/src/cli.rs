@@ -207,7 +207,9 @@ impl Program {
         let about = built_in.get_about().cloned().unwrap_or_default();
         // Adding the custom commands overwrites the program's description with that of their enum, so restore it.
         let complete = (self.add_custom_commands)(built_in).about(about).long_about(None).arg(cache::option());
-        help::with_groups(complete.mut_subcommand("list", |list| list::with_list_names(list, self.systems)))
+        let system = self.systems.first();
+        let scenarios: Vec<_> = system.scenarios.iter().filter(|_| !system.needs_system_file).map(|it| it.0).collect();
+        help::with_groups(complete.mut_subcommand("list", |list| list::with_list_names(list, self.systems)), &scenarios)
     }
 
     /// Runs the command and returns its exit code, if it is a custom command or one of its arguments refers to this

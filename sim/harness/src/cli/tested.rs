@@ -164,8 +164,9 @@ impl TestedSystem {
                 Self::read(systems, file)?.ok_or_else(|| Refused(format!("{} is not a system file", file.display())))
             }
             None if systems.first().needs_system_file => Err(Refused(format!(
-                "name a system file, such as `{0} run redis.toml`; `{0} list steps` shows the faults",
-                systems.first().command
+                "name a system file, such as `{0} run redis.toml`; `{0} list steps` shows the faults\n{1}",
+                systems.first().command,
+                super::help::NO_SCENARIOS
             ))),
             None => Ok(Self::without_file(systems.first())),
         }
