@@ -24,6 +24,14 @@
 //! | `facts` | the events that programs and clients cause, the events that relax a checker, and the fixed phrases in fingerprints |
 //! | `spec` | parses system files and compose files, and defines the steps and knobs of plans |
 //! | `log_tail` | finds the cause of an exit or a crash in the last lines of a log |
+//!
+//! Verdicts rely on three mechanisms. `spec/obligations` lists what must happen before a pass counts. `facts/excuse`
+//! lets a fault or a procedure relax a checker. `run/controls/blame` distinguishes a bug from a mistake in the system
+//! file.
+//!
+//! Some modules parse Reenact's own sentences, so search for a phrase before you change it. `facts` parses exit
+//! statuses, and `run/workloads/keys/event_line` recognises a `cas` mismatch by its text. `log_tail/classify` searches
+//! error messages for setup mistakes, which can change a verdict.
 
 #![doc(hidden)]
 

@@ -2,6 +2,8 @@
 //!
 //! A job's clock runs only while all the processes that it depends on are healthy, and restarts whenever the job makes
 //! progress. A store that is down, paused or partitioned stops the clock only for jobs that cannot finish without it.
+//!
+//! A run also reads this table, so that it keeps going long enough to expose overdue work.
 
 mod find;
 mod pace;

@@ -4,6 +4,18 @@
 //! [`Experiment`]. Their answers are delivered in order, and only delivered runs are charged to the [`Budget`]. So a
 //! conclusion depends neither on the number of workers nor on the host's load. Real time is only a safety net, and
 //! both [`Ending::OutOfTime`] and a hint for the user say when it has fired.
+//!
+//! A variant is a plan, which holds everything that affects its verdict. A run that the host ended confirms nothing,
+//! and enters no rate.
+//!
+//! These reruns do not use the runner:
+//!
+//! * The second run of a failure, `determinism` and `compare` compare processes or builds, not variants.
+//! * `system/known` and `run/controls` in `installed` decide the verdict, so they run inside the worker's job, each
+//!   with its own timeout.
+//! * `system/explain/late` and `commands/test` in `installed` set options of the isolated process that a plan cannot
+//!   express.
+//! * `cli/defects` measures CPU time, and forks a run for each defect.
 
 mod answer;
 mod executor;

@@ -49,6 +49,12 @@
 //!
 //! The harness depends on neither the store nor a simulator. A system may execute its plans in any way, as long as its
 //! runs are deterministic.
+//!
+//! Some modules parse Reenact's own sentences, so search for a phrase before you change it. `report/scope` and
+//! `report/sentence` parse violation messages, `recorder/timeline` and `cli/replay` parse timeline lines, and
+//! `event/simulator` parses exit statuses. `obligations`, `cli/output/case` and `cli/report/corpus` match prefixes, and
+//! `known` parses fingerprints and causes. The `released` modules parse the evidence and fingerprints of earlier
+//! releases.
 
 #[doc(hidden)]
 pub mod aiming;

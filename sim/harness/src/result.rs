@@ -2,6 +2,8 @@
 //!
 //! A [`RunResult`] extends the released [`Outcome`] type, which cannot gain fields, with structured failures, evidence
 //! and notes. The `released` module converts between the two wherever the released API is involved.
+//!
+//! A corpus stores failures and evidence as data, so rewording a message does not break it.
 
 #[doc(hidden)]
 pub mod cause;

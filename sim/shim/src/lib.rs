@@ -65,6 +65,9 @@
 //! | `abi` | Linux's constants and structures |
 //! | `prelude` | the names that most files import |
 //! | `runtime` | `memcpy`, the panic handler and other functions that compiled code needs |
+//!
+//! To see how a call is handled, start at its row in `calls/table`. Before you change `unsafe` code, read `task` and
+//! `guest`, which explain why it is sound.
 
 #![doc(hidden)]
 #![cfg_attr(not(test), no_std)]

@@ -9,6 +9,8 @@
 //!   each hit, an isolated process compares them with the current files.
 //!
 //! Nothing is cached if an input changes during the run. The `store` module keeps the entries on disk.
+//!
+//! The shim lists only the lookups of programs, so any file that the harness itself reads belongs in the key.
 
 mod store;
 

@@ -11,6 +11,9 @@
 //! | `item` | finds the client operation that wrote the item, and the later reads |
 //! | `stale_read` | tells the story of a read that missed a write instead |
 //! | `trail` | follows the item's bytes through messages, files and logs |
+//!
+//! A story adds no cost to a passing run, because only the second run, which confirms a failure, keeps its operations,
+//! log lines and bytes.
 
 mod damage;
 mod files;

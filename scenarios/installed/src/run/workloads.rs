@@ -10,6 +10,28 @@
 //! | `table` | runs the `[workload.KIND]` table that the plan chose, such as a queue or a bank |
 //! | `test` | runs the user's own test command, from `[test]` |
 //! | `template` | runs an Antithesis test template |
+//!
+//! The script and the world see only the list of a system file's workloads. The search and the control runs still look
+//! at the keys of particular ones.
+//!
+//! # Adding a workload
+//!
+//! Declare its module here, and add it to `KINDS`. The module defines three things:
+//!
+//! * A `KIND` constant names the `[workload.NAME]` table that the workload owns, and provides the function that parses
+//!   it, using `spec::workloads::spot`. A file with such a table gets a client machine.
+//! * `impl Declared` provides the name, says whether its programs change data on their own, and lists the obligations.
+//!   By default, some run must call `world.obligations().meet(ObligationKind::Workload.named(NAME))` after its last
+//!   check, or a pass proves nothing.
+//! * `impl Workload` takes part in a run. Its only required method is `run_stage`, which can advance time. A simple
+//!   workload verifies that its commands work in `Stage::Trial`, and checks the system in `Stage::AtRest`.
+//!
+//! `verify` in `keys/recovery.rs` is a short example. It runs a command on the client machine, and passes the `Result`
+//! to `World::record_verdict`. The `client-agrees` checker reports an error as a violation, unless it looks like a
+//! setup mistake and also occurs without faults. `fail` ends a run without a verdict.
+//!
+//! A stateful workload registers its state in `prepare`, and retrieves it by type. Workloads learn about each other
+//! through `Status`.
 
 pub mod keys;
 pub mod operations;

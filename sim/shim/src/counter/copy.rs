@@ -2,6 +2,8 @@
 //!
 //! The rest of the shim sees only true addresses. It calls [`resume`] or jumps to [`continue_at_target`] when it
 //! returns to the program, and [`restore_registers`] when the program faults.
+//!
+//! Any code that patches the program must tell this module, or the copy keeps the old instructions.
 
 use core::{
     arch::naked_asm,
