@@ -53,7 +53,10 @@ pub fn after_call(task: &mut Task, result: Result) {
         let skipped_ns = if left_ns < SECOND_LEAD_NS / 2 { left_ns + SECOND_NS } else { left_ns };
         let skipped_ns = skipped_ns.saturating_sub(SECOND_LEAD_NS);
         match approach {
-            Approach::Sleep => waits::until(task, task.now_ns() + skipped_ns),
+            Approach::Sleep => {
+                task.delays.cases.delayed_start_ns = task.now_ns() + skipped_ns;
+                waits::until(task, task.delays.cases.delayed_start_ns);
+            }
             Approach::Step => {
                 let host = task.kernel.schedule.host() as usize;
                 task.net.clocks[host].step(skipped_ns as i64);

@@ -262,3 +262,16 @@ fn an_ambiguous_known_entry_hides_no_new_failure() {
     folder.write("system.toml", &format!("{TABLE}[run]\nknown = ['test-passes/fails/parse']"));
     expect(folder.line("run system.toml --seed 5"), 1, &[Subject("other")]);
 }
+
+#[test]
+#[ignore = "slow: it needs Python"]
+fn the_wait_for_a_full_second_does_not_count_against_the_timeout() {
+    let folder = project("");
+    for (seconds, status) in [(0.2, 0), (1.2, 1)] {
+        let case = format!("(self): time.sleep({seconds})\n");
+        let source = format!("import time, unittest\nclass T(unittest.TestCase):\n def test_a{case} def test_b{case}");
+        folder.write("test_s.py", &source);
+        let line = "test --timeout 1s --seeds 1..6 -- python3 -m unittest test_s";
+        expect(folder.line(line), status, &[]);
+    }
+}

@@ -65,10 +65,11 @@ impl Cluster {
         self.memory.delays().cases.has_tap_writes = true;
     }
 
-    /// Returns the simulated time at which the latest test case started, or zero if none was seen.
+    /// Returns the simulated time at which the latest test case started or will start, or zero if none was seen.
     #[doc(hidden)]
     pub fn last_case_start_ns(&mut self) -> u64 {
-        self.memory.delays().cases.last_start_ns
+        let cases = &self.memory.delays().cases;
+        cases.last_start_ns.max(cases.delayed_start_ns)
     }
 
     /// Returns the simulated times at which the first test cases started.

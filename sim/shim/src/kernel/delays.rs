@@ -104,6 +104,8 @@ pub struct Cases {
     pub turn_seed: u64,
     /// The simulated time at which the latest case started, or zero.
     pub last_start_ns: u64,
+    /// The simulated time until which the runner sleeps before its latest case, or zero.
+    pub delayed_start_ns: u64,
     /// The number of cases so far.
     pub(crate) started: u64,
     /// The number of wall clock reads in the current case.
