@@ -10,7 +10,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn simulate() {
-    cluster().test();
+    cluster().regressions("regressions").test();
 }
 
 #[test]
