@@ -317,11 +317,11 @@ impl fmt::Debug for SystemEvent {
 
 impl Event {
     /// Returns a copy that shares no memory of a process, so that it does not matter for how long observers keep it.
+    /// Frames are copied by `Core::frame_step` instead.
     pub(crate) fn detached(&self) -> Self {
         let renew = |text: &mut Arc<str>| *text = Arc::from(&**text);
         let mut copy = self.clone();
         match &mut copy {
-            Event::Frame(frame) => frame.bytes = Bytes::copy_from_slice(&frame.bytes),
             Event::Connection(connection) => renew(&mut connection.address),
             Event::Disk(disk) => [&mut disk.path].into_iter().chain(&mut disk.target).for_each(renew),
             Event::Process(ProcessEvent::Exited(Cause::Failed(error))) => renew(error),
@@ -329,7 +329,7 @@ impl Event {
                 [message, location].into_iter().for_each(renew);
             }
             Event::Process(ProcessEvent::DiskCrashed { files }) => files.iter_mut().for_each(|it| renew(&mut it.path)),
-            Event::Process(_) | Event::Timer { .. } | Event::Clock(_) | Event::System(_) => {}
+            Event::Frame(_) | Event::Process(_) | Event::Timer { .. } | Event::Clock(_) | Event::System(_) => {}
         }
         copy
     }

@@ -190,14 +190,17 @@ impl FabricCell {
 impl Core {
     /// Sends a packet. The rules and the link decide whether and when it arrives.
     pub(crate) fn route(self: &Arc<Self>, pipe: &Arc<Pipe>, back: &Arc<Pipe>, packet: Packet) {
-        if pipe.is_forgotten() {
+        let ordered = pipe.delivery == Delivery::Ordered;
+        let mut state = pipe.state.lock();
+        if state.is_forgotten {
+            drop(state);
             return self.swallow(pipe, &packet);
         }
-        let ordered = pipe.delivery == Delivery::Ordered;
         // A packet must not overtake the ones that already wait.
-        if ordered && !pipe.state.lock().stalled.is_empty() {
-            return pipe.state.lock().stalled.push_back(packet);
+        if ordered && !state.stalled.is_empty() {
+            return state.stalled.push_back(packet);
         }
+        drop(state);
         let action = match &packet {
             Packet::Frame(bytes, _) => self.fabric.judge(pipe, bytes),
             Packet::End => match self.fabric.is_blocked(pipe.from.process, pipe.to.process, &pipe.link) {
@@ -248,7 +251,13 @@ impl Core {
     }
 
     fn record_frame(&self, pipe: &Pipe, packet: &Packet, fate: MessageEnd) {
-        let Packet::Frame(bytes, sent) = packet else { return };
+        if let Packet::Frame(bytes, sent) = packet {
+            self.record_bytes(pipe, bytes.clone(), *sent, fate);
+        }
+    }
+
+    /// Records a frame, and gives its bytes back.
+    fn record_bytes(&self, pipe: &Pipe, bytes: Bytes, sent: channel::Sent, fate: MessageEnd) -> Bytes {
         let (from, to) = (pipe.from.process, pipe.to.process);
         let frame = FrameEvent {
             fate,
@@ -256,12 +265,12 @@ impl Core {
             to,
             connection: pipe.connection,
             direction: pipe.direction,
-            bytes: bytes.clone(),
+            bytes,
             number: sent.number,
             sent: sent.at,
             describer: self.frame_describer.clone(),
         };
-        self.step(to, pipe.to.number, Event::Frame(frame));
+        self.frame_step(pipe.to.number, frame)
     }
 
     fn stall(&self, pipe: &Pipe, packet: Packet) {
@@ -291,20 +300,22 @@ impl Core {
         if !pipe.to.is_alive() {
             return self.drop_packet(pipe, &packet);
         }
-        if pipe.is_forgotten() {
+        let ordered = pipe.delivery == Delivery::Ordered;
+        let state = pipe.state.lock();
+        let (is_forgotten, behind) = (state.is_forgotten, ordered && !state.stalled.is_empty());
+        drop(state);
+        if is_forgotten {
             return self.swallow(pipe, &packet);
         }
-        let ordered = pipe.delivery == Delivery::Ordered;
         let (from, to) = (pipe.from.process, pipe.to.process);
-        let behind = ordered && !pipe.state.lock().stalled.is_empty();
         if behind || self.fabric.is_blocked(from, to, &pipe.link) {
             let lost = !ordered && matches!(packet, Packet::Frame(..)) && !pipe.link.is_clogged();
             return if lost { self.drop_packet(pipe, &packet) } else { self.stall(pipe, packet) };
         }
-        self.record_frame(pipe, &packet, MessageEnd::Delivered);
         match packet {
             Packet::End => pipe.end_receiving(Broken::Closed),
-            Packet::Frame(bytes, _) => {
+            Packet::Frame(bytes, sent) => {
+                let bytes = self.record_bytes(pipe, bytes, sent, MessageEnd::Delivered);
                 let reader = {
                     let mut state = pipe.state.lock();
                     if state.no_receiver || state.recv_end.is_some() {

@@ -7,6 +7,7 @@ use std::{
     collections::BTreeSet,
     fmt,
     future::Future,
+    mem,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -14,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use madsim::{runtime::NodeHandle, task::NodeId};
 use spin::Mutex;
 use tokio::sync::Notify;
@@ -21,7 +23,10 @@ use tokio::sync::Notify;
 use crate::{
     clock::{ClockCell, Segment, WALL_ORIGIN_NS, std_time},
     disk::{DiskCell, DiskConfig},
-    event::{ClockChange, ClockEvent, Event, FileDescriber, FrameDescriber, Observer, Stamp, SystemEvent, TraceStep},
+    event::{
+        ClockChange, ClockEvent, Event, FileDescriber, FrameDescriber, FrameEvent, Observer, Stamp, SystemEvent,
+        TraceStep,
+    },
     event_queue::{Driver, EventQueue, QueuedEvent},
     fabric::{Fabric, FabricCell},
     heap,
@@ -93,7 +98,7 @@ impl Core {
         // Without hashing, observers keep only the texts of rare events.
         let may_be_kept = match &event {
             Event::Timer { .. } | Event::System(_) => false,
-            Event::Frame(_) | Event::Connection(_) => self.hashing,
+            Event::Connection(_) => self.hashing,
             _ => true,
         };
         task::outside_process(|| match may_be_kept && heap::is_owned() {
@@ -102,19 +107,45 @@ impl Core {
         })
     }
 
+    /// Like [`step`](Core::step) for a frame, whose bytes it gives back. A clone of them would allocate.
+    pub(crate) fn frame_step(&self, incarnation: u32, mut frame: FrameEvent) -> Bytes {
+        task::outside_process(|| {
+            let Some(Stamp { step: number, true_ns }) = self.count_step() else { return frame.bytes };
+            // A record or a report keeps the frame, which must not change when a process's heap gets it back.
+            let mut original = None;
+            if heap::is_owned() && (self.tracer.is_recording() || self.frame_describer.is_some()) {
+                let copy = Bytes::copy_from_slice(&frame.bytes);
+                original = Some(mem::replace(&mut frame.bytes, copy));
+            }
+            let mut step = TraceStep { number, true_ns, process: frame.to, incarnation, event: Event::Frame(frame) };
+            self.publish(&step);
+
+            let Event::Frame(frame) = &mut step.event else { unreachable!("the step was made from a frame") };
+            let bytes = mem::take(&mut frame.bytes);
+            if self.hashing {
+                self.tracer.keep(step, &bytes);
+            }
+            original.unwrap_or(bytes)
+        })
+    }
+
     fn observe(&self, process: ProcessId, incarnation: u32, event: Event) -> Option<Stamp> {
         let stamp = self.count_step()?;
         let step = TraceStep { number: stamp.step, true_ns: stamp.true_ns, process, incarnation, event };
+        self.publish(&step);
         if self.hashing {
-            self.tracer.hash(&step);
-        }
-        for observer in &self.observers {
-            observer.observe(&step);
-        }
-        if self.hashing {
-            self.tracer.keep(step);
+            self.tracer.keep(step, &[]);
         }
         Some(stamp)
+    }
+
+    fn publish(&self, step: &TraceStep) {
+        if self.hashing {
+            self.tracer.hash(step);
+        }
+        for observer in &self.observers {
+            observer.observe(step);
+        }
     }
 
     /// Only numbers a step.

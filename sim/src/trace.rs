@@ -16,6 +16,7 @@ use std::{
     },
 };
 
+use bytes::Bytes;
 use spin::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -166,8 +167,26 @@ pub(crate) struct Tracer {
     /// The true time of the newest step.
     newest_ns: AtomicU64,
     /// A ring buffer: step `n` is at index `(n - 1) % RECENT_STEPS`.
-    last: Mutex<[Option<TraceStep>; RECENT_STEPS]>,
+    last: Mutex<[KeptStep; RECENT_STEPS]>,
     record: Option<Mutex<Vec<TraceStep>>>,
+}
+
+/// A place in the ring buffer.
+#[derive(Default)]
+struct KeptStep {
+    step: Option<TraceStep>,
+    /// The content of the step's frame. Later steps reuse the buffer.
+    content: Vec<u8>,
+}
+
+impl KeptStep {
+    fn restore(&self) -> Option<TraceStep> {
+        let mut step = self.step.clone()?;
+        if let Event::Frame(frame) = &mut step.event {
+            frame.bytes = Bytes::copy_from_slice(&self.content);
+        }
+        Some(step)
+    }
 }
 
 impl Tracer {
@@ -176,9 +195,13 @@ impl Tracer {
             hash: AtomicU64::new(Mixer::new().value()),
             steps: AtomicU64::new(0),
             newest_ns: AtomicU64::new(0),
-            last: Mutex::new([const { None }; RECENT_STEPS]),
+            last: Mutex::default(),
             record: recording.then(Mutex::default),
         }
+    }
+
+    pub(crate) fn is_recording(&self) -> bool {
+        self.record.is_some()
     }
 
     /// The stamp of a new step.
@@ -200,12 +223,14 @@ impl Tracer {
     }
 
     /// Keeps a step after all observers have seen it. Steps that the observers caused are already
-    /// kept and have higher numbers.
-    pub(crate) fn keep(&self, step: TraceStep) {
+    /// kept and have higher numbers. The bytes of a frame are passed apart, as `content`.
+    pub(crate) fn keep(&self, step: TraceStep, content: &[u8]) {
         let mut last = self.last.lock();
         let place = &mut last[(step.number - 1) as usize % RECENT_STEPS];
-        if place.as_ref().is_none_or(|other| other.number < step.number) {
-            *place = Some(step);
+        if place.step.as_ref().is_none_or(|other| other.number < step.number) {
+            place.step = Some(step);
+            place.content.clear();
+            place.content.extend_from_slice(content);
         }
     }
 
@@ -222,7 +247,7 @@ impl Tracer {
         Trace {
             hash: self.hash.load(Relaxed),
             steps,
-            last: older.iter().chain(newer).flatten().cloned().collect(),
+            last: older.iter().chain(newer).filter_map(KeptStep::restore).collect(),
             record: record.map(|record| std::mem::take(&mut *record.lock())),
         }
     }
@@ -306,6 +331,32 @@ mod tests {
         assert_eq!((found.index, found.before, found.left, found.right), (2, lines("a b"), lines("c d"), lines("x d")));
         let found = first_difference(&lines("a b"), &lines("a"), 3).expect("one is longer");
         assert_eq!((found.index, found.left, found.right), (1, lines("b"), vec![]));
+    }
+
+    #[test]
+    fn the_last_steps_have_the_content_of_their_frames() {
+        let world = crate::World::new(crate::Seed::new(1)).record();
+        let outcome = world.run(|simulation| async move {
+            simulation.process("server").start(|handle| async move {
+                let mut connection = handle.net().listen("server").unwrap().accept().await;
+                while let Ok(frame) = connection.receiver.recv().await {
+                    connection.sender.send(frame).unwrap();
+                }
+            });
+            let client = |handle: crate::Handle| async move {
+                let mut connection = handle.net().connect("server", env::Delivery::Ordered).await.unwrap();
+                for length in (1..50).rev() {
+                    connection.sender.send(vec![length as u8; length].into()).unwrap();
+                    assert_eq!(connection.receiver.recv().await.unwrap(), vec![length as u8; length]);
+                }
+            };
+            simulation.process("client").run(client).await.unwrap();
+        });
+        let Trace { last, record, .. } = outcome.trace.clone();
+        outcome.expect_finished();
+        let record = record.unwrap();
+        assert!(last.iter().any(|step| matches!(&step.event, Event::Frame(frame) if frame.bytes == [2, 2][..])));
+        assert_eq!(format!("{last:?}"), format!("{:?}", &record[record.len() - RECENT_STEPS..]));
     }
 
     #[test]
