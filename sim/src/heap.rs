@@ -19,9 +19,12 @@ use std::{
 use crate::task;
 
 /// The address of the heap. It is free with and without randomisation, also if addresses have only 39 bits.
-const BASE: usize = 0x30_0000_0000;
+const BASE: usize = 0x30_0000_0000 - FIRST_BYTES;
 
-/// The heap grows in steps of this size.
+/// The heap begins with this many bytes in small pages. Clearing a huge page would take a tenth of a short run.
+const FIRST_BYTES: usize = 128 << 10;
+
+/// The heap then grows in steps of this size, which are aligned for huge pages.
 const GROWTH_BYTES: usize = 4 << 20;
 
 /// The alignment of all blocks, and the difference between two small sizes.
@@ -87,12 +90,13 @@ pub(crate) fn map_at(address: usize, bytes: usize) -> bool {
 #[cold]
 fn grow() -> bool {
     let end = BASE + MAPPED.load(Relaxed);
-    if !map_at(end, GROWTH_BYTES) {
+    let bytes = if end == BASE { FIRST_BYTES } else { GROWTH_BYTES };
+    if !map_at(end, bytes) {
         return false;
     }
     // SAFETY: the advice changes no content. Each run begins with an empty heap, so huge pages save many faults.
-    unsafe { libc::madvise(ptr::without_provenance_mut(end), GROWTH_BYTES, libc::MADV_HUGEPAGE) };
-    MAPPED.fetch_add(GROWTH_BYTES, Relaxed);
+    unsafe { libc::madvise(ptr::without_provenance_mut(end), bytes, libc::MADV_HUGEPAGE) };
+    MAPPED.fetch_add(bytes, Relaxed);
     true
 }
 
