@@ -144,7 +144,10 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// Hashes a fact for the trace. The hash must not depend on memory addresses or on the build.
     fn fact_digest(fact: &Self::Fact) -> u64 {
-        xxhash_rust::xxh3::xxh3_64(format!("{fact:?}").as_bytes())
+        // `format!` would grow its string several times for each fact.
+        let mut text = String::with_capacity(256);
+        std::fmt::write(&mut text, format_args!("{fact:?}")).expect("a fact can be formatted");
+        xxhash_rust::xxh3::xxh3_64(text.as_bytes())
     }
 
     /// Returns the group that an event belongs to, which determines the checkers that receive it.
