@@ -187,8 +187,10 @@ fn a_failing_test_prints_a_command_that_reproduces_the_failure() {
     let message = message.downcast_ref::<String>().expect("the panic has a message");
     let line = message.lines().find_map(|line| line.strip_prefix("Reproduce: ")).expect(message);
     let output = Command::new("sh").args(["-c", line]).output().expect("Linux has a shell");
-    let output = String::from_utf8_lossy(&output.stdout);
+    let (status, output) = (output.status, String::from_utf8_lossy(&output.stdout));
     assert!(output.contains("never-stores/violated"), "{line}\n{output}");
+    // The first run has no trace hash, but the saved plan must have one.
+    assert!(status.success(), "{line}\n{output}");
 }
 
 #[test]

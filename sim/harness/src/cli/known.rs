@@ -26,6 +26,10 @@ pub(super) struct Known {
 }
 
 impl Known {
+    pub(super) fn is_given(&self) -> bool {
+        !self.known.is_empty()
+    }
+
     /// Converts the values of `--known` (verdict classes, plan files and plan directories) into matchers for known
     /// failures. Rejects the option for a system with a system file, which lists its known failures itself.
     pub(super) fn entries(&self, systems: Systems, system: &AnySystem) -> Result<Vec<KnownEntry>, Refused> {

@@ -293,6 +293,12 @@ impl<'a> Jobs<'a> {
         planned.map(|plan| self.tested.system.typed.without_checks(plan, names))
     }
 
+    /// Whether each run must hash its trace. Otherwise, as in `fuzz`, the pool repeats a failing run for its hash.
+    fn needs_all_hashes(&self) -> bool {
+        // JSON has the hashes of unarmed runs, and known failures are saved without a second run.
+        !self.tested.system.is_declared || self.args.json || self.args.known.is_given()
+    }
+
     /// Returns the number of the job to run first. If possible, that is a job whose plan can be generated without a
     /// slow preliminary run, so that the user soon sees a verdict.
     fn first_job(&self) -> u64 {
@@ -336,7 +342,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
     let is_test = matches!(jobs.kind, RunKind::StandaloneTest(_));
     let runner = PlanRunner {
         pool,
-        options: RunOptions::default(),
+        options: RunOptions { without_hash: !jobs.needs_all_hashes(), ..RunOptions::default() },
         generate_plan: &|number| jobs.plan(number),
         will_keep: &|plan, done| {
             let is_long_suite = is_test && cases::is_long_suite(&done.result);
