@@ -20,7 +20,9 @@ const KEPT_BYTES: usize = 64 << 10;
 pub struct Epilogue {
     /// `None` if the program exceeded its time.
     pub status: Option<ExitStatus>,
+    /// The end of its standard output.
     pub stdout: String,
+    /// The end of its standard error.
     pub stderr: String,
 }
 

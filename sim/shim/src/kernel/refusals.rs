@@ -10,6 +10,7 @@ pub const SANITIZER_OPTIONS: &str = "/machine/sanitizer-options";
 /// Above the number of every system call.
 const CALLS_MAX: usize = 512;
 
+/// The calls and flags that were refused during a run.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct Refusals {
@@ -21,6 +22,7 @@ pub struct Refusals {
 }
 
 impl Refusals {
+    /// The state at the start of a run.
     pub const NONE: Self = Self { is_refused: [false; CALLS_MAX], has_unnamed_files: false, has_leak_check: false };
 
     pub(crate) fn add_call(&mut self, number: usize) {
