@@ -267,11 +267,13 @@ fn an_ambiguous_known_entry_hides_no_new_failure() {
 #[ignore = "slow: it needs Python"]
 fn the_wait_for_a_full_second_does_not_count_against_the_timeout() {
     let folder = project("");
-    for (seconds, status) in [(0.2, 0), (1.2, 1)] {
+    // The longer case passes without the simulation, so its hang gives no verdict.
+    let hangs = [Is("/test_cases/0/fingerprint", "test-passes/hangs/test_s.T.test_a")];
+    for (seconds, status, signs) in [(0.2, 0, &[][..]), (1.2, 3, &hangs[..])] {
         let case = format!("(self): time.sleep({seconds})\n");
         let source = format!("import time, unittest\nclass T(unittest.TestCase):\n def test_a{case} def test_b{case}");
         folder.write("test_s.py", &source);
         let line = "test --timeout 1s --seeds 1..6 -- python3 -m unittest test_s";
-        expect(folder.line(line), status, &[]);
+        expect(folder.line(line), status, signs);
     }
 }
