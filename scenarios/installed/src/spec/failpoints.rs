@@ -103,11 +103,16 @@ impl Failpoint {
         self.parts().iter().any(|part| ["panic", "pause"].contains(&part.task))
     }
 
+    /// Returns the message of a `panic` action without an argument.
+    pub fn standard_panic_message(&self) -> String {
+        format!("failpoint {} panic", self.name)
+    }
+
     /// Returns the message of each panic that the action can cause.
     pub fn panic_messages(&self) -> Vec<String> {
         let message = |part: Part<'_>| match part.argument {
             Some(message) => message.to_owned(),
-            None => format!("failpoint {} panic", self.name),
+            None => self.standard_panic_message(),
         };
         self.parts().into_iter().filter(|part| part.task == "panic").map(message).collect()
     }

@@ -73,6 +73,9 @@ fn failpoints_are_faults_and_excuse_only_their_own_panics() {
     folder.expect(&with("retries"), &step("save", "2*off->1*panic"), 0, Excuse(&["injected-panic"]));
     folder.expect(&with("panics"), &step("save", "return"), 1, Quotes("the state is inconsistent"));
     folder.expect(&with("stumbles"), &step("save", "2*off->1*panic"), 1, Quotes("the index is out of range"));
+    // The action's own message excuses no other panic that contains it.
+    folder.expect(&with("retries"), &step("save", "2*off->1*panic(index)"), 0, Excuse(&["injected-panic"]));
+    folder.expect(&with("stumbles"), &step("save", "2*off->1*panic(index)"), 1, Quotes("the index is out of range"));
     folder.expect(&system("retries", "plain = 'return'"), &step("plain", "return"), 3, NoVerdict("failpoints"));
 
     // The default search turns the points on.

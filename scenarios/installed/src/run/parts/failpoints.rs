@@ -42,16 +42,26 @@ pub fn turn_on(program: &mut Program, Failpoint { name, action }: &Failpoint) {
     program.environment.push((VARIABLE.to_owned(), format!("{earlier}{name}={action}")));
 }
 
-/// Whether `text` has the message of a panic that the server's current point causes.
+/// Whether `text` has the message with which fail-rs panics at the server's current point, unless the action has one.
 pub fn names_injected_panic(core: &Core<'_>, host: usize, text: &str) -> bool {
-    let messages = current(core, host).map(|point| point.panic_messages()).unwrap_or_default();
-    messages.iter().any(|message| !message.is_empty() && text.contains(message))
+    current(core, host).is_some_and(|point| {
+        let standard = point.standard_panic_message();
+        text.contains(&standard) && point.panic_messages().contains(&standard)
+    })
 }
 
-/// Whether a log line announces a panic in fail-rs itself, whose message is on the next line.
+/// Whether `text` is exactly the message of a panic of the server's current point, or has that panic's location. An
+/// action's own message, such as `disk`, could also be a part of another panic's.
+pub fn is_panic_message(core: &Core<'_>, host: usize, text: &str) -> bool {
+    let is_exact = current(core, host).is_some_and(|point| point.panic_messages().iter().any(|it| it == text.trim()));
+    is_exact || announces_injected_panic(core, host, text)
+}
+
+/// Whether a log line announces a panic in fail-rs itself. A panic hook may print its location in any format.
 pub fn announces_injected_panic(core: &Core<'_>, host: usize, line: &str) -> bool {
-    let may_panic = current(core, host).is_some_and(|point| !point.panic_messages().is_empty());
-    may_panic && line.split_once("panicked at ").is_some_and(|(_, location)| location.contains("/fail-0."))
+    let messages = current(core, host).map(|point| point.panic_messages()).unwrap_or_default();
+    let has_message = messages.iter().any(|message| line.contains(message));
+    !messages.is_empty() && line.contains("/fail-0.") && (line.contains("panicked at ") || has_message)
 }
 
 /// Stops the run without a verdict if a log line shows that the server's current point cannot return.

@@ -88,7 +88,8 @@ impl Servers {
         }
 
         let ExitContext { core, logs, .. } = context;
-        let follows_panic = logs.injected_panic_ns(node).is_some() && is_follow_up(reason);
+        let follows_panic = logs.injected_panic_ns(node).is_some()
+            && (is_follow_up(reason) || failpoints::is_panic_message(core, node, reason));
         if follows_panic || failpoints::names_injected_panic(core, node, reason) {
             return Some(ExcuseReason::InjectedPanic(Excused::Ends));
         }
