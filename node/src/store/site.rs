@@ -127,6 +127,8 @@ failpoints::sites! {
         FORCE_LEADER_DROPS_A_MERGE: Mark = "force-leader-drops-a-merge";
         /// A force leader commits a merge without a surviving voter, because that voter has no data yet.
         MERGE_WITHOUT_AN_EMPTY_VOTER: Mark = "merge-without-an-empty-voter";
+        /// A force leader stops waiting for a surviving voter that accepts no snapshot.
+        EMPTY_VOTER_IS_OVERDUE: Mark = "empty-voter-is-overdue";
         /// The target of a merge was merged into another region first.
         MERGE_TARGET_MERGED_FIRST: Mark = "merge-target-merged-first";
         /// The target commits a merge, but an unsafe recovery has removed the source's peer on this store.

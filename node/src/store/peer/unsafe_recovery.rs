@@ -4,7 +4,8 @@
 //! A force leader needs the real votes of *all* remaining voters, so that none of them has a better
 //! log. It then assumes the votes of the lost voters. It checks no quorum, has no lease and serves
 //! no clients. It commits the entries that all remaining voters have. Learners do not count,
-//! because a destroyed learner would block the commit forever.
+//! because a destroyed learner would block the commit forever. A voter that needs a snapshot
+//! counts only for a while; see `commits_without`.
 //!
 //! TiKV also waits for the compaction of a log that ends before the applied index
 //! (`WaitForceCompact`). Here a peer applies only entries that are durable in its own log, so that
@@ -21,7 +22,7 @@ use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use failpoints::{defect, mark, point_sync};
 use raft::{
-    StateRole,
+    Progress, ProgressState, StateRole,
     eraftpb::{Message, MessageType},
 };
 
@@ -35,6 +36,9 @@ use crate::{
         recovery::{PeerReport, PendingMerge},
     },
 };
+
+/// The number of election timeouts for which a force leader waits until a voter has accepted a snapshot.
+const SNAPSHOT_WAIT_TIMEOUTS: usize = 5;
 
 /// The peers whose votes a force leader assumes.
 #[derive(Debug, Default)]
@@ -98,6 +102,8 @@ struct Demotion {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Recovery {
     force_leader: ForceLeader,
+    /// The number of ticks since the peer became a force leader.
+    ticks_led: usize,
     demotion: Option<Demotion>,
     /// Whether the last demotion failed. The force leader then stays, so that the next step can try
     /// again.
@@ -210,8 +216,9 @@ impl Peer {
         self.recovery.force_leader = ForceLeader::Waiting { lost, ticks };
     }
 
-    /// Handles a tick of a peer that is about to become a force leader.
+    /// Handles a tick of a force leader, or of a peer that is about to become one.
     pub(super) fn tick_recovery(&mut self, ctx: &mut PollContext) {
+        self.recovery.ticks_led += usize::from(self.is_force_leader());
         let (ForceLeader::Waiting { ticks, .. } | ForceLeader::Campaigning { ticks, .. }) =
             &mut self.recovery.force_leader
         else {
@@ -320,7 +327,7 @@ impl Peer {
             let counts = match peer.role() {
                 // The defect also waits for learners, but a destroyed learner never answers.
                 Role::Learner => defect!(ctx.env.points, defects::TIKV_18197, progress.matched < index),
-                _ => !self.merges_without(ctx, progress),
+                _ => !self.commits_without(ctx, progress),
             };
             if counts {
                 index = index.min(progress.matched);
@@ -340,6 +347,20 @@ impl Peer {
                 }
             }
         }
+    }
+
+    /// Whether a force leader commits without a voter that needs a snapshot. The voter's store refuses the snapshot
+    /// while another region covers its range there, and that region may wait for this commit: it is the source of a
+    /// merge in the log, or it has lost its own force leader, and gets a new one only in the next step.
+    fn commits_without(&self, ctx: &PollContext, voter: &Progress) -> bool {
+        if voter.matched > 0 || voter.state != ProgressState::Snapshot {
+            return false;
+        }
+        let merges = !self.pending_commands().merges.is_empty();
+        let is_overdue = self.recovery.ticks_led > SNAPSHOT_WAIT_TIMEOUTS * ctx.options.raft_election_timeout_ticks;
+        mark!(ctx.env.points, site::MERGE_WITHOUT_AN_EMPTY_VOTER, merges);
+        mark!(ctx.env.points, site::EMPTY_VOTER_IS_OVERDUE, is_overdue);
+        merges || is_overdue
     }
 
     fn refuse_force_leader(&mut self, ctx: &PollContext, reason: &'static str) {

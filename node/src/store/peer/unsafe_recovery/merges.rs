@@ -5,7 +5,7 @@
 use failpoints::mark;
 use protobuf::Message as _;
 use raft::{
-    Progress, ProgressState, Storage as _,
+    Storage as _,
     eraftpb::{Entry, EntryType},
 };
 
@@ -41,15 +41,6 @@ impl Peer {
             }
         }
         pending
-    }
-
-    /// Whether a force leader commits without a voter that needs a snapshot. On the voter's store, the source of a
-    /// merge may be in the way of every snapshot that does not contain this merge.
-    pub(super) fn merges_without(&self, ctx: &PollContext, voter: &Progress) -> bool {
-        let is_empty = voter.matched == 0 && voter.state == ProgressState::Snapshot;
-        let merges = is_empty && !self.pending_commands().merges.is_empty();
-        mark!(ctx.env.points, site::MERGE_WITHOUT_AN_EMPTY_VOTER, merges);
-        merges
     }
 
     /// Records the merge that the peer must drop from its log if it becomes a force leader.
