@@ -47,6 +47,15 @@ pub fn cases() -> Vec<Case> {
             remove_third_peer(run);
             writes_fail(run, 1);
         }),
+        violates(CHECK, "no-writes", "all batches within one region fail", |run| {
+            boot(run);
+            batches_fail(run);
+        }),
+        passes(CHECK, "all batches across two regions fail", |run| {
+            boot(run);
+            run.changed(1, &region(1, "", "m", 2), "split", 6).changed(1, &region(2, "m", "", 2), "split", 6);
+            batches_fail(run);
+        }),
         passes(CHECK, "two of three stores have a fault", |run| {
             boot(run);
             fault(run, 1, "lasts: isolate");
@@ -86,5 +95,13 @@ fn writes_fail(run: &mut RunBuilder, seconds: u64) {
         let timestamp = run.next_ns() / 1_000_000;
         let op = run.invoke_write(timestamp, &[("a", Some("x"), None)]);
         run.wait_ms(1_000).returned(op, OpOutcome::Unknown);
+    }
+}
+
+fn batches_fail(run: &mut RunBuilder) {
+    for _ in 0..100 {
+        let timestamp = run.next_ns() / 1_000_000;
+        let op = run.invoke_write(timestamp, &[("a", Some("x"), None), ("z", Some("x"), None)]);
+        run.wait_ms(1_000).returned(op, OpOutcome::Failed { reason: "key-not-in-region".into(), found: None });
     }
 }

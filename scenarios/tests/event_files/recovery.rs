@@ -331,6 +331,19 @@ fn ends() -> Vec<Case> {
             recovery_begins(run, 4);
             stage(run, "exit-force-leader", 5, "the time limit has passed");
         }),
+        passes(check, "a forgotten recovery is repeated without the store that was lost meanwhile", |run| {
+            second_loss(run);
+            run.fact(0, Placement::Started { stores: 3, regions: 1 });
+            recovery_begins(run, 1);
+            runs_out_of_time(run);
+        }),
+        violates(check, "gave-up", "a forgotten recovery is repeated with the store that was lost meanwhile", |run| {
+            second_loss(run);
+            run.fact(0, Placement::Started { stores: 3, regions: 1 });
+            run.fact(0, Placement::RecoveryStoreFailed { store: 2 });
+            recovery_begins(run, 1);
+            runs_out_of_time(run);
+        }),
         violates(check, "not-ended", "the run ends before the recovery", |run| {
             recovery_begins(run, 1);
             run.simulator(0, SimulatorEvent::ConvergeEnded { reasons: Vec::new() });

@@ -57,6 +57,8 @@ pub struct Cuts {
     failed_nodes: SortedVectorSet<NodeId>,
     /// The stores that the last recovery counted on, and that have lost their disks since it began.
     later_losses: SortedVectorSet<StoreId>,
+    /// Whether a recovery has begun and not ended. The placement driver may have forgotten it.
+    is_recovering: bool,
     had_force_leader: SortedVectorSet<RegionId>,
     /// The indexes of the entries that rolled back a merge, by source.
     rollbacks: SortedVectorSet<(RegionId, u64)>,
@@ -231,7 +233,12 @@ impl Cuts {
                 self.rollbacks.insert((*region, *index));
             }
             Body::Node(Fact::Recovery(fact)) => self.recovery(event.node, fact, reference, ops, points),
-            Body::Node(Fact::Placement(placement::Fact::RecoveryBegun { .. })) => self.later_losses.clear(),
+            Body::Node(Fact::Placement(placement::Fact::RecoveryBegun { .. })) => {
+                // The operator repeats a forgotten request as it was, without the stores that were lost since.
+                let is_repeated = std::mem::replace(&mut self.is_recovering, true);
+                self.later_losses.retain(|store| is_repeated && !self.failed_stores.contains(store));
+            }
+            Body::Node(Fact::Placement(placement::Fact::RecoveryEnded { .. })) => self.is_recovering = false,
             Body::Simulator(SimulatorEvent::DiskWiped {}) => {
                 let stores = self.nodes.iter().filter(|(_, node)| **node == event.node).map(|(store, _)| *store);
                 self.later_losses.extend(stores.filter(|store| !self.failed_stores.contains(store)));

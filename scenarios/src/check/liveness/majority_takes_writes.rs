@@ -151,6 +151,8 @@ impl Check<Store> for MajorityTakesWrites {
                 };
                 let Some(region) = edits.first().and_then(|edit| self.region_of(&edit.key)) else { return Ok(()) };
                 match outcome {
+                    // A healthy region also refuses a batch that has keys of another one.
+                    OpOutcome::Failed { .. } if !edits.iter().all(|edit| region.contains(&edit.key)) => Ok(()),
                     OpOutcome::Failed { found: None, .. } | OpOutcome::Unknown => {
                         self.write_failed(event, &region, context)
                     }

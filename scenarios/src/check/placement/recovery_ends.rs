@@ -4,7 +4,8 @@
 //! driver restarts, it forgets the recovery, and the operator must ask for it again. The checker skips such a recovery.
 //!
 //! A recovery needs the reports of all remaining stores. So it may fail if one of them loses its disk after the
-//! beginning, and still owes its report. The next recovery must then finish.
+//! beginning, and still owes its report. So may its repetition after a restart, unless that names the store. The next
+//! recovery must then finish.
 
 use node::{fact::Fact, pd::fact, region::StoreId};
 use sorted_vector_map::SortedVectorSet;
