@@ -6,7 +6,8 @@
 //!
 //! Random plans stay within the budget. A hand-written plan may exceed it on purpose, but shrinking must not increase
 //! the excess. If shrinking dropped the unsafe recovery step or some of the surviving stores, the plan would fail
-//! simply because too many replicas are lost, and that failure can look like the original one.
+//! simply because too many replicas are lost, and that failure can look like the original one. The same holds for the
+//! `heal` before a recovery, because a recovery needs all surviving stores.
 
 use sorted_vector_map::SortedVectorSet;
 
@@ -42,6 +43,8 @@ pub struct Excess {
     /// TiFlash stores that are missing for the replicas of one table.
     tiflash: u64,
     recovery_timeout: Nanos,
+    /// Whether a fault without an end is still active when a recovery begins.
+    blocks_recovery: bool,
 }
 
 impl Losses {
@@ -156,6 +159,7 @@ impl Excess {
             stores: if is_recovered { 0 } else { replicas.saturating_sub(remaining) },
             tiflash: losses.tiflash_limit_of(plan).map_or(0, |limit| losses.tiflash_replicas.saturating_sub(limit)),
             recovery_timeout: losses.recovery_timeout,
+            blocks_recovery: blocks_recovery(plan),
         }
     }
 
@@ -170,7 +174,21 @@ impl Excess {
             && self.stores <= other.stores
             && self.tiflash <= other.tiflash
             && self.recovery_timeout >= other.recovery_timeout
+            && (other.blocks_recovery || !self.blocks_recovery)
     }
+}
+
+/// Takes the order of the list for the order in time, as it is in generated plans.
+fn blocks_recovery(plan: &Plan) -> bool {
+    let mut is_blocked = false;
+    for action in plan.steps.iter().map(|step| &step.action) {
+        match action {
+            Action::UnsafeRecover { .. } if is_blocked => return true,
+            Action::Heal {} => is_blocked = false,
+            _ => is_blocked |= action.blocks_until_healed(),
+        }
+    }
+    false
 }
 
 #[cfg(test)]
@@ -179,12 +197,16 @@ mod tests {
 
     use super::*;
 
-    fn excess(cluster: &str, replicas: u64, steps: &str) -> (usize, usize, u64) {
+    fn parse(cluster: &str, steps: &str) -> Plan {
         let text = format!(
             "reenact = 1\nscenario = \"hand-written\"\nseed = \"7\"\ncluster = {{ {cluster}, release = \"8.1.0\" }}\nsteps = [{steps}]\n"
         );
-        let mut plan = Plan::parse(&text, &Vocabulary::of::<crate::Store>())
-            .unwrap_or_else(|error| panic!("{}", error.render("test", &text)));
+        Plan::parse(&text, &Vocabulary::of::<crate::Store>())
+            .unwrap_or_else(|error| panic!("{}", error.render("test", &text)))
+    }
+
+    fn excess(cluster: &str, replicas: u64, steps: &str) -> (usize, usize, u64) {
+        let mut plan = parse(cluster, steps);
         plan.knobs.set(knobs::PD_REPLICAS, replicas);
         let Excess { voters, stores, tiflash, .. } = Excess::of(&plan);
         (voters, stores, tiflash)
@@ -222,6 +244,19 @@ mod tests {
         }
         // A sole voter on the remaining store needs no recovery, so its region keeps the lost TiFlash replica.
         assert_eq!(excess("stores = 3, tiflash = 2", 1, &(two + recover + table + tiflash)), (0, 0, 1));
+    }
+
+    #[test]
+    fn shrinking_keeps_the_end_of_a_fault_before_a_recovery() {
+        let filter = r#"{ at = "0s", do = "filter", action = "drop", message = "append" }, "#;
+        let heal = r#"{ at = "1s", do = "heal" }, "#;
+        let recover = r#"{ at = "1s", do = "lose", node = "store-1" }, { at = "1s", do = "lose", node = "store-2" },
+            { at = "2s", do = "unsafe-recover", stores = ["store-1", "store-2"] }"#;
+        let excess = |steps: &[&str]| Excess::of(&parse("stores = 3", &steps.concat()));
+        let original = excess(&[filter, heal, recover]);
+        assert!(excess(&[recover]).is_within(&original));
+        assert!(!excess(&[filter, recover]).is_within(&original));
+        assert!(excess(&[filter, recover]).is_within(&excess(&[heal, filter, recover])));
     }
 
     /// A bug of sorted_vector_map. Once it is mended, [`Losses::has_unrecovered`] can be shorter.

@@ -59,6 +59,20 @@ impl Action {
         self.effect().actor == Actor::Simulator && !ends_fault && !is_harmless
     }
 
+    /// Whether the step keeps a process from working or from reaching another, until a later step ends that.
+    pub(crate) fn blocks_until_healed(&self) -> bool {
+        match self {
+            Self::Pause { lasting, .. }
+            | Self::Partition { lasting, .. }
+            | Self::Isolate { lasting, .. }
+            | Self::Clog { lasting, .. }
+            | Self::Filter { lasting, count: None, .. }
+            | Self::HoldTask { lasting, .. }
+            | Self::HangDisk { lasting, .. } => lasting.is_none(),
+            _ => false,
+        }
+    }
+
     /// Whether the run fails if the cluster does not do what the step expects.
     pub(crate) fn is_expectation(&self) -> bool {
         match self {
