@@ -20,6 +20,10 @@ pub const INTERRUPTED_CHECK: &str = "interrupted";
 /// an event instead of a fixed time, so that the plan survives changes in timing.
 const ANCHORING_TIME_DIVISOR: u32 = 5;
 
+/// A plan with at most this many steps gets no spare time. It is easy to read already, so a regression test is worth
+/// more than one step less.
+const SHORT_PLAN_STEPS: usize = 8;
+
 /// Shrinks a failing plan by running candidate plans on a worker pool, until a wall-clock deadline.
 pub struct Shrinker {
     /// The pool that runs the candidates. It need not confirm each failure, because the search verifies its final
@@ -27,7 +31,7 @@ pub struct Shrinker {
     pub pool: Pool,
     /// The wall-clock time at which the search abandons its candidates.
     pub deadline: Instant,
-    /// The time after the deadline that the search may use to finish removing steps.
+    /// The time after the deadline that the search may use to remove the steps of a long plan.
     pub spare_time: Duration,
 }
 
@@ -102,7 +106,12 @@ impl Shrinker {
         let mut shrinking = Shrinking { experiment, best, bar, on_better: &mut on_better };
 
         let last_deadline = self.deadline + self.spare_time;
-        while shrinking.try_suggestions(last_deadline, |best| backend.shrink_shortcuts(&best.plan, &best.result))? {}
+        loop {
+            let deadline = if shrinking.is_short() { self.deadline } else { last_deadline };
+            if !shrinking.try_suggestions(deadline, |best| backend.shrink_shortcuts(&best.plan, &best.result))? {
+                break;
+            }
+        }
 
         // Reserve time for tying the faults to events, because simplifying could use up all of it.
         let left = self.deadline.saturating_duration_since(Instant::now());
@@ -136,13 +145,14 @@ impl Shrinker {
 
 impl Shrinking<'_> {
     /// Applies the general simplifications until none is left or time runs out: fewer steps, shorter times and default
-    /// settings. Only removing steps may use the `spare_time` after the `deadline`.
+    /// settings. Only removing the steps of a long plan may use the `spare_time` after the `deadline`.
     fn simplify(&mut self, deadline: Instant, spare_time: Duration) -> anyhow::Result<()> {
         let mut search = self.best.plan.system.typed.start_shrinking(&self.best.plan);
         let mut has_skipped_candidates = false;
         while !search.is_finished() {
             // The last round is long and rarely removes a step, so it would only use up the spare time.
-            let removal_deadline = if search.is_in_last_round() { deadline } else { deadline + spare_time };
+            let gets_spare_time = !search.is_in_last_round() && !self.is_short();
+            let removal_deadline = if gets_spare_time { deadline + spare_time } else { deadline };
             let found = match self.find(removal_deadline, search.candidates(true))? {
                 Err(Ending::Exhausted) => self.find(deadline, search.candidates(false))?,
                 Err(_) => break,
@@ -162,6 +172,10 @@ impl Shrinking<'_> {
         // A candidate that timed out might have failed on another host.
         self.best.is_done = search.is_finished() && !has_skipped_candidates && self.experiment.host_failures() == 0;
         Ok(())
+    }
+
+    fn is_short(&self) -> bool {
+        self.best.plan.body.steps.len() <= SHORT_PLAN_STEPS
     }
 
     /// Adopts the first of the plans that the system suggests, if one reproduces the failure. Returns whether one did.
