@@ -196,6 +196,8 @@ terms! {
         Leaks "leaks" "memory leaks (LeakSanitizer needs `ptrace`, so Reenact turns it off)",
         UnobservedFailpoint "unobserved-failpoint"
             "whether `{1}` reached the failpoint `{0}` (build it with symbols, and with the feature `fail/failpoints`)",
+        SharedFailpoint "shared-failpoint"
+            "whether `{1}` reached the failpoint `{0}` (its own `FAILPOINTS` turns on other points; remove that)",
         SharedVolume "shared-volume" "lost writes in {0} while another machine that shares it is running",
         ClientEndedEarly "client-ended-early"
             "the effects of faults (the client finished before the first one; add `verify`)",

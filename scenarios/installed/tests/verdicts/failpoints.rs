@@ -78,6 +78,12 @@ fn failpoints_are_faults_and_excuse_only_their_own_panics() {
     folder.expect(&with("stumbles"), &step("save", "2*off->1*panic(index)"), 1, Quotes("the index is out of range"));
     folder.expect(&system("retries", "plain = 'return'"), &step("plain", "return"), 3, NoVerdict("failpoints"));
 
+    // A script turns on another point, whose hits must not count.
+    folder.write("start.sh", r#"FAILPOINTS="plain=off;$FAILPOINTS" exec /here/server "$@""#);
+    let scripted = system("retries", "safe = 'return'").replace("/here/server", "sh /here/start.sh");
+    let unknown = [Fact("failpoint-reached", 0), Gap(&["shared-failpoint", "safe"])];
+    folder.expect(&scripted, &step("safe", "1*return"), 0, All(&unknown));
+
     // The default search turns the points on.
     let run = |system: String| {
         folder.write("system.toml", &system);

@@ -3,15 +3,29 @@
 //! The processes are real, but the kernel model decides when they run. So each signal goes to both the real process and
 //! the scheduler.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, fs};
 
 use super::{Cluster, HostId, ProgramId, forks::ForkState};
-use crate::isolate;
+use crate::{isolate, root};
 
 impl Cluster {
     /// Whether a machine has any live process.
     pub fn is_running(&mut self, host: HostId) -> bool {
         !self.live_processes(host).is_empty()
+    }
+
+    /// Returns the values that an environment variable had when the live processes of a machine started their programs.
+    #[doc(hidden)]
+    pub fn variable_values(&mut self, host: HostId, name: &str) -> Vec<String> {
+        let prefix = format!("{name}=");
+        let mut values = Vec::new();
+        for process in self.live_processes(host) {
+            let pid = self.memory.kernel().schedule.processes[process as usize].pid;
+            let bytes = root::real_proc_dir(pid).and_then(|directory| fs::read(directory.join("environ")).ok());
+            let environment = String::from_utf8_lossy(bytes.as_deref().unwrap_or_default());
+            values.extend(environment.split('\0').filter_map(|entry| entry.strip_prefix(&prefix)).map(str::to_owned));
+        }
+        values
     }
 
     /// Pauses or resumes a machine. None of its threads get to run while it is paused.

@@ -1,9 +1,9 @@
 //! Passes the failpoint of a step to a server, and recognises the panics that it causes.
 //!
-//! fail-rs reads `$FAILPOINTS` only when a program starts, so turning a point on or off takes a restart. A server has
-//! one point at a time. Each call of [`EVALUATION`] is therefore a hit of that point.
+//! fail-rs reads `$FAILPOINTS` only when a program starts, so turning a point on or off takes a restart. A server gets
+//! one point at a time. So each call of [`EVALUATION`] is a hit of that point, unless the user turns on others.
 
-use machine::Program;
+use machine::{Program, cluster::HostId};
 
 use crate::{
     check::evidence::ObligationStatus,
@@ -40,6 +40,13 @@ pub fn current(core: &Core<'_>, host: usize) -> Option<Failpoint> {
 pub fn turn_on(program: &mut Program, Failpoint { name, action }: &Failpoint) {
     let earlier = program.variables().get(VARIABLE).map(|points| format!("{points};")).unwrap_or_default();
     program.environment.push((VARIABLE.to_owned(), format!("{earlier}{name}={action}")));
+}
+
+/// Whether the system file, a script or an image has changed the variable, so that a hit may belong to another point.
+pub fn has_other_points(core: &mut Core<'_>, node: usize, Failpoint { name, action }: &Failpoint) -> bool {
+    let own = format!("{name}={action}");
+    let values = core.cluster.variable_values(node as HostId, VARIABLE);
+    values.iter().flat_map(|value| value.split(';')).any(|point| !point.trim().is_empty() && point != own)
 }
 
 /// Whether `text` has the message with which fail-rs panics at the server's current point, unless the action has one.
@@ -82,6 +89,13 @@ pub fn check_return_is_supported(core: &Core<'_>, host: usize, line: &str) -> Re
 pub fn record_first_hit(core: &mut Core<'_>, node: usize, point: &Failpoint) {
     core.obligations.meet(ObligationKind::Failpoint.qualified(&point.name, &core.system.nodes[node].kind));
     core.record_fact(node, Fact::FailpointReached { name: point.name.as_str().into() });
+}
+
+/// Records that the hits of a node's current point cannot be told from those of other points.
+pub fn record_shared_hit(core: &mut Core<'_>, node: usize, point: &Failpoint) {
+    let kind = &core.system.nodes[node].kind;
+    core.record_gap(CoverageGap::SharedFailpoint.with(&[&point.name, kind]));
+    core.obligations.meet(ObligationKind::Failpoint.qualified(&point.name, kind));
 }
 
 /// Records, at the end of a run, the points that were on and had no hit. `is_observed` says whether a node's hits would

@@ -41,12 +41,13 @@ pub fn await_first_hit(world: &mut World<'_>, node: usize) {
 pub fn on_hit(world: &mut World<'_>, node: usize, number: u64) {
     let core = &mut world.core;
     let Some((position, point)) = core.failpoint_step(node).zip(failpoints::current(core, node)) else { return };
+    if failpoints::has_other_points(core, node, &point) {
+        return failpoints::record_shared_hit(core, node, &point);
+    }
     if number == 1 {
         failpoints::record_first_hit(core, node, &point);
     }
-    // The points that the system file turns on itself would count as hits too.
-    let has_other_points = core.system.text.contains("FAILPOINTS");
-    match point.last_hit().filter(|_| !has_other_points) {
+    match point.last_hit() {
         Some(last) if last > number => world.function_entries.await_failpoint(core, node, number, last),
         Some(_) => {
             core.mark_failpoint_spent(node);
