@@ -60,6 +60,26 @@ fn a_race_in_c_needs_holds_and_shrinks_to_one() {
 }
 
 #[test]
+#[ignore = "night: it draws the plans of many seeds"]
+fn some_holds_begin_after_a_pause_in_which_requests_queue_up() {
+    let folder = with_store(&[]);
+    folder.write("client.py", include_str!("../programs/races/client.py"));
+    folder.write("system.toml", &system("", ""));
+    let has_queued_hold = |seed: u64| {
+        let (status, plan) = folder.run(&["plan", "system.toml", "--seed", &seed.to_string()]);
+        assert_eq!(status, 0, "{plan}");
+        let steps: Vec<&str> = plan.lines().filter(|line| line.starts_with("  { ")).collect();
+        let is_held_after = |number: usize| {
+            steps.iter().any(|step| step.contains(&format!("after = {number}, on = ")) && step.contains("\"hold\""))
+        };
+        (1..steps.len()).any(|index| {
+            steps[index - 1].contains("\"client*\"") && steps[index].contains("\"pause\"") && is_held_after(index + 1)
+        })
+    };
+    assert!((1..=20).any(has_queued_hold));
+}
+
+#[test]
 #[ignore = "night: it searches many seeds"]
 fn the_search_finds_a_race_in_rust() {
     let folder = Folder::new("");

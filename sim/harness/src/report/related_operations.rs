@@ -43,3 +43,31 @@ fn format_line(history: &RunHistory, moment: &Moment) -> String {
     let why = moment.contradicted.as_ref().map_or_else(String::new, |why| format!(" ({why})"));
     format!("{time:>9}  {client}: {}{why}", moment.text)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn moment(kind: Kind, seconds: u64) -> Moment {
+        Moment {
+            time_ns: seconds * 1_000_000_000,
+            step: seconds,
+            lane: None,
+            kind,
+            text: format!("write {seconds}"),
+            matters: false,
+            related: true,
+            contradicted: None,
+            changes: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_late_violation_lists_the_operations_before_its_event() {
+        let mut moments: Vec<Moment> = (1..=30).map(|seconds| moment(Kind::Client, seconds)).collect();
+        moments.insert(10, moment(Kind::Violation, 10));
+        let lines = lines(&RunHistory { moments, focus: vec!["k1".to_owned()], ..RunHistory::default() });
+        assert_eq!(lines.len(), OPERATIONS_MAX);
+        assert!(lines[0].ends_with("write 3") && lines[OPERATIONS_MAX - 1].ends_with("write 10"), "{lines:?}");
+    }
+}
