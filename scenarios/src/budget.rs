@@ -7,7 +7,7 @@
 //! Random plans stay within the budget. A hand-written plan may exceed it on purpose, but shrinking must not increase
 //! the excess. If shrinking dropped the unsafe recovery step or some of the surviving stores, the plan would fail
 //! simply because too many replicas are lost, and that failure can look like the original one. The same holds for the
-//! `heal` before a recovery, because a recovery needs all surviving stores.
+//! `heal` or `restart` before a recovery, because a recovery needs all surviving stores.
 
 use sorted_vector_map::SortedVectorSet;
 
@@ -181,10 +181,13 @@ impl Excess {
 /// Takes the order of the list for the order in time, as it is in generated plans.
 fn blocks_recovery(plan: &Plan) -> bool {
     let mut is_blocked = false;
+    let mut down = SortedVectorSet::new();
     for action in plan.steps.iter().map(|step| &step.action) {
         match action {
-            Action::UnsafeRecover { .. } if is_blocked => return true,
+            Action::UnsafeRecover { .. } if is_blocked || !down.is_empty() => return true,
             Action::Heal {} => is_blocked = false,
+            Action::Stop { node } | Action::Crash { node, .. } => drop(down.insert(node.clone())),
+            Action::Restart { node, .. } | Action::Wipe { node } | Action::Lose { node } => drop(down.remove(node)),
             _ => is_blocked |= action.blocks_until_healed(),
         }
     }
@@ -257,6 +260,10 @@ mod tests {
         assert!(excess(&[recover]).is_within(&original));
         assert!(!excess(&[filter, recover]).is_within(&original));
         assert!(excess(&[filter, recover]).is_within(&excess(&[heal, filter, recover])));
+
+        let stop = r#"{ at = "0s", do = "stop", node = "store-3" }, "#;
+        let restart = r#"{ at = "1s", do = "restart", node = "store-3" }, "#;
+        assert!(!excess(&[stop, recover]).is_within(&excess(&[stop, restart, recover])));
     }
 
     /// A bug of sorted_vector_map. Once it is mended, [`Losses::has_unrecovered`] can be shorter.
