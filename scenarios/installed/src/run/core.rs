@@ -107,7 +107,7 @@ pub struct Core<'a> {
 }
 
 /// How often a node's server has started, and which release it ran last.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Starts {
     count: u32,
     /// Whether the latest start ran the release from the node's `upgrade` key.
@@ -116,6 +116,8 @@ struct Starts {
     failpoint_step: Option<usize>,
     /// Whether that point has used up its hits.
     is_failpoint_spent: bool,
+    /// The PIDs of the processes that had that point at its first hit.
+    failpoint_holders: BTreeSet<u32>,
 }
 
 impl<'a> Core<'a> {
@@ -417,9 +419,13 @@ impl Core<'_> {
         self.starts[node].failpoint_step = position;
     }
 
-    /// Whether the failpoint of a node's server has used up its hits.
-    pub fn is_failpoint_spent(&self, node: usize) -> bool {
-        self.starts[node].is_failpoint_spent
+    /// Whether the failpoint of a node's server has used up its hits, given the processes that have it now.
+    pub fn is_failpoint_spent(&self, node: usize, holders: &BTreeSet<u32>) -> bool {
+        self.starts[node].is_failpoint_spent && self.starts[node].failpoint_holders == *holders
+    }
+
+    pub fn set_failpoint_holders(&mut self, node: usize, holders: BTreeSet<u32>) {
+        self.starts[node].failpoint_holders = holders;
     }
 
     pub fn mark_failpoint_spent(&mut self, node: usize) {

@@ -112,3 +112,19 @@ fn a_broken_rule_shrinks_is_known_and_serves_as_a_regression_test() {
     folder.write("system.toml", &system("", "awk -f leaders.awk"));
     expect(folder.line("replay small.toml --system system.toml"), 0, &[Class("pass")]);
 }
+
+#[test]
+fn the_lines_of_a_log_file_come_before_the_exit_of_their_server() {
+    let folder = Folder::new("");
+    folder.write(
+        "alive.awk",
+        r#"/"process-started"/ { up = 1 } /"process-exited"/ { up = 0 }
+        /tick/ { if (!up) { broken = NR " a dead server prints"; exit }; checked++ }
+        END { print broken ? broken : checked + 0; exit broken ? 99 : 0 }"#,
+    );
+    let system = "[node.db]\ncommand = 'while sleep 0.005; do echo tick >> db.log; done'\nready = 'true'\n\
+        logs = ['db.log']\n[invariant.alive]\ncommand = 'awk -f alive.awk'\nproperty = 'events'\n[run]\ntime = '1s'\n";
+    let steps = "{ at = '318ms', do = 'kill', node = 'db', down = '100ms' }, \
+        { at = '643ms', do = 'power-loss', node = 'db', down = '100ms' }";
+    folder.expect(system, steps, 0, Met(&["invariant", "alive"]));
+}

@@ -5,7 +5,7 @@ use std::{fs, process::Command};
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{All, Excuse, Fact, Fingerprint, Gap, Met, NoVerdict, Passed, Prints, Quotes, Unmet},
+        Sign::{All, Excuse, Fact, Fingerprint, Gap, Lacked, Met, NoVerdict, Passed, Prints, Quotes, Unmet},
         expect,
     },
 };
@@ -31,6 +31,7 @@ fn main() {
         match (save(), reaction.as_str()) {
             (Err(()), "panics") => panic!("the state is inconsistent"),
             (Err(()), "complains") => println!("DAMAGED"),
+            (_, "prepares") => return,
             (Ok(()), "stumbles") if std::env::var("FAILPOINTS").is_ok() => panic!("the index is out of range"),
             _ => {}
         }
@@ -84,17 +85,30 @@ fn failpoints_are_faults_and_excuse_only_their_own_panics() {
     let unknown = [Fact("failpoint-reached", 0), Gap(&["shared-failpoint", "safe"])];
     folder.expect(&scripted, &step("safe", "1*return"), 0, All(&unknown));
 
+    // The first process uses up its hit, and the second one has its own. Only a restart takes that away.
+    for (first, starts) in [("true", 2), ("/here/server prepares", 3)] {
+        let system = with("retries").replace("exec ", &format!("echo start-$((1 + 1)); {first} && exec "));
+        let found = expect(folder.log(&system, &step("save", "1*return")), 0, &[]);
+        assert_eq!(found.text.matches("start-2").count(), starts, "{found}");
+    }
+
     // The default search turns the points on.
     let run = |system: String| {
         folder.write("system.toml", &system);
         folder.line("run system.toml --seeds 1..5 --fail-fast")
     };
     expect(run(with("retries")), 0, &[Passed(5), Met(&["failpoint", "save"])]);
-    expect(run(with("complains")), 1, &[Fingerprint("no-alarms/")]);
+    let failure = expect(run(with("complains")), 1, &[Fingerprint("no-alarms/")]);
+    let plan = failure.run()["plan"].as_str().expect("the plan is saved").to_owned();
     expect(run(system("retries", "safe = 'return'")), 0, &[Unmet(&["failpoint", "safe"], &["never-hit"])]);
 
     assert!(Command::new("strip").arg(folder.path("server")).status().is_ok_and(|status| status.success()));
     folder.expect(&with("retries"), &step("save", "return"), 0, Gap(&["unobserved-failpoint", "save"]));
+
+    // A build without failpoints passes the saved plan, whether or not it has the bug.
+    folder.write("system.toml", &with("complains"));
+    folder.write("server", "#!/bin/sh\nexec sleep 1d\n");
+    expect(folder.line(&format!("replay {plan} --system system.toml")), 3, &[Lacked(&["failpoint", "save"])]);
 }
 
 #[test]

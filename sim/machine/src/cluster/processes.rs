@@ -14,16 +14,18 @@ impl Cluster {
         !self.live_processes(host).is_empty()
     }
 
-    /// Returns the values that an environment variable had when the live processes of a machine started their programs.
+    /// Returns the PID of each live process of a machine that started with an environment variable, and that value.
     #[doc(hidden)]
-    pub fn variable_values(&mut self, host: HostId, name: &str) -> Vec<String> {
+    pub fn variable_values(&mut self, host: HostId, name: &str) -> Vec<(u32, String)> {
         let prefix = format!("{name}=");
         let mut values = Vec::new();
         for process in self.live_processes(host) {
             let pid = self.memory.kernel().schedule.processes[process as usize].pid;
             let bytes = root::real_proc_dir(pid).and_then(|directory| fs::read(directory.join("environ")).ok());
             let environment = String::from_utf8_lossy(bytes.as_deref().unwrap_or_default());
-            values.extend(environment.split('\0').filter_map(|entry| entry.strip_prefix(&prefix)).map(str::to_owned));
+            if let Some(value) = environment.split('\0').find_map(|entry| entry.strip_prefix(&prefix)) {
+                values.push((pid, value.to_owned()));
+            }
         }
         values
     }

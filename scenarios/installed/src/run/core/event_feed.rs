@@ -36,6 +36,10 @@ impl EventFeed {
         Self { events: Vec::new(), is_open: is_needed }
     }
 
+    pub fn is_open(&self) -> bool {
+        self.is_open
+    }
+
     /// Adds a log line. The fields of a JSON line include those that `tracing` nests under `fields`.
     pub fn add_log_line(&mut self, host: usize, at_ns: u64, line: &str) {
         if !self.is_open {

@@ -3,6 +3,8 @@
 //! fail-rs reads `$FAILPOINTS` only when a program starts, so turning a point on or off takes a restart. A server gets
 //! one point at a time. So each call of [`EVALUATION`] is a hit of that point, unless the user turns on others.
 
+use std::collections::BTreeSet;
+
 use machine::{Program, cluster::HostId};
 
 use crate::{
@@ -25,6 +27,9 @@ pub const UNSUPPORTED_RETURN: &str = "Return is not supported for the fail point
 
 const VARIABLE: &str = "FAILPOINTS";
 
+/// Parts of the path of fail-rs's source: from a registry, from `cargo vendor`, and from git.
+const SOURCE_PATHS: [&str; 3] = ["/fail-0.", "/fail/src/lib.rs", "/fail-rs"];
+
 /// Returns the point and the action of the step at `position`, if it is a `failpoint` step.
 pub fn of_step(core: &Core<'_>, position: usize) -> Option<Failpoint> {
     let Action::Failpoint { name, action, .. } = &core.plan.steps[position].action else { return None };
@@ -46,7 +51,12 @@ pub fn turn_on(program: &mut Program, Failpoint { name, action }: &Failpoint) {
 pub fn has_other_points(core: &mut Core<'_>, node: usize, Failpoint { name, action }: &Failpoint) -> bool {
     let own = format!("{name}={action}");
     let values = core.cluster.variable_values(node as HostId, VARIABLE);
-    values.iter().flat_map(|value| value.split(';')).any(|point| !point.trim().is_empty() && point != own)
+    values.iter().flat_map(|(_, value)| value.split(';')).any(|point| !point.trim().is_empty() && point != own)
+}
+
+/// Returns the PIDs of a node's processes that have the point. Each of them counts its own hits.
+pub fn holders(core: &mut Core<'_>, node: usize) -> BTreeSet<u32> {
+    core.cluster.variable_values(node as HostId, VARIABLE).into_iter().map(|(pid, _)| pid).collect()
 }
 
 /// Whether `text` has the message with which fail-rs panics at the server's current point, unless the action has one.
@@ -68,7 +78,8 @@ pub fn is_panic_message(core: &Core<'_>, host: usize, text: &str) -> bool {
 pub fn announces_injected_panic(core: &Core<'_>, host: usize, line: &str) -> bool {
     let messages = current(core, host).map(|point| point.panic_messages()).unwrap_or_default();
     let has_message = messages.iter().any(|message| line.contains(message));
-    !messages.is_empty() && line.contains("/fail-0.") && (line.contains("panicked at ") || has_message)
+    let is_in_fail_rs = SOURCE_PATHS.iter().any(|path| line.contains(path));
+    !messages.is_empty() && is_in_fail_rs && (line.contains("panicked at ") || has_message)
 }
 
 /// Stops the run without a verdict if a log line shows that the server's current point cannot return.

@@ -341,6 +341,13 @@ impl Logs {
         Ok(())
     }
 
+    /// Reads the last lines of a server that is about to end, so that event invariants get them before its exit. Other
+    /// runs read them later, because saved plans depend on the order of their events.
+    pub fn read_files_before_exit(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
+        let flush = true;
+        if core.event_feed.is_open() { self.read_files(core, node, flush) } else { Ok(()) }
+    }
+
     /// Reopens a node's log files after its disk was replaced, for example by a power loss. The lines that they already
     /// contain are skipped.
     pub fn reopen_files(&mut self, core: &Core<'_>, node: usize) {

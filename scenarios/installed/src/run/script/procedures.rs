@@ -267,7 +267,7 @@ fn apply_action(
             }
         }
         ProcedureAction::Stop => stop_and_keep_down(world, nodes)?,
-        ProcedureAction::Kill => kill_and_keep_down(world, nodes),
+        ProcedureAction::Kill => kill_and_keep_down(world, nodes)?,
         ProcedureAction::Start(variables) => start_and_await(world, procedure, nodes, variables)?,
         ProcedureAction::Restart(variables) => {
             for &node in nodes {
@@ -286,7 +286,7 @@ fn apply_action(
             prepare_for_loss(world, procedure, nodes, *may_lose)?;
             procedure.losses.wiped_nodes.extend(nodes);
             procedure.losses.stale_nodes.retain(|node| !nodes.contains(node));
-            kill_and_keep_down(world, nodes);
+            kill_and_keep_down(world, nodes)?;
             for &node in nodes {
                 reprovision(world, procedure, node)?;
             }
@@ -395,13 +395,14 @@ fn stop_and_keep_down(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop
 }
 
 /// Kills the servers of `nodes`. They stay down until the current admin procedure starts them or ends.
-fn kill_and_keep_down(world: &mut World<'_>, nodes: &[usize]) {
+fn kill_and_keep_down(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop> {
     for &node in nodes {
         world.set_held_down(node, true);
         if world.servers().is_running(node) {
-            world.kill_server(node);
+            world.kill_server(node)?;
         }
     }
+    Ok(())
 }
 
 /// Starts the servers of `nodes`, and waits until they are ready. A lost or spare node is first set up from scratch.
@@ -435,7 +436,7 @@ fn start_and_await(
 /// Sets up a node from scratch: adds it to the system, wipes its disk, writes its `files`, and runs its `setup`
 /// command. Its server stays down.
 fn reprovision(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize) -> Result<(), Stop> {
-    kill_and_keep_down(world, &[node]);
+    kill_and_keep_down(world, &[node])?;
     world.add_member(node);
     retry_step(world, procedure, node, |world| {
         world.wipe_disk(node)?;
@@ -497,7 +498,7 @@ fn read_survivor_alone(
     world.run_stage(Stage::Interrupt)?;
     // The remaining clients must not see a failover before the loss is excused.
     world.set_clients_paused(true);
-    kill_and_keep_down(world, lost);
+    kill_and_keep_down(world, lost)?;
     let read_ids = loss::read_data_to_keep(world, &procedure.table.name, &[survivor])?;
     world.set_clients_paused(false);
     Ok(read_ids)

@@ -81,7 +81,7 @@ fn survives_power_loss(
         // If the sweep names one node, the others are only killed, and keep their unsynced writes.
         let loses_power = sweep.only_node.is_none_or(|node| node == member.node);
         let disk_model = if loses_power { world.system().limits.disk } else { DiskModel::Kill };
-        world.kill_server(member.node);
+        world.kill_server(member.node)?;
         world.replace_disk(member.node, |cluster| {
             cluster.rewind(member.node as HostId, (&member.disk_history, at_ns), disk_model, survivor_choice)
         })?;

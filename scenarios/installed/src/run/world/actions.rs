@@ -61,8 +61,10 @@ impl World<'_> {
     }
 
     /// Kills all processes on a node. It does not schedule a restart.
-    pub fn kill_server(&mut self, node: usize) {
+    pub fn kill_server(&mut self, node: usize) -> Result<(), Stop> {
+        self.logs.read_files_before_exit(&mut self.core, node)?;
         self.servers.kill(&mut self.core, node, Exit::Killed);
+        Ok(())
     }
 
     /// Signals a node's server to shut down cleanly. It restarts `downtime` after its exit. Returns false if it is not
@@ -99,6 +101,7 @@ impl World<'_> {
 
     /// Removes a node and its disk from the system, for an admin procedure's `lose` step.
     pub fn lose_node(&mut self, node: usize) -> Result<(), Stop> {
+        self.logs.read_files_before_exit(&mut self.core, node)?;
         self.servers.lose_node(&mut self.core, node)
     }
 

@@ -75,7 +75,7 @@ pub fn corrupt_file(
     };
 
     if world.servers.is_running(node) {
-        world.kill_server(node);
+        world.kill_server(node)?;
         world.core.schedule(DOWNTIME, Task::StartServer(node));
     }
     world.core.cluster.overwrite(node as HostId, path, offset as u64, &corrupted)?;

@@ -1,7 +1,7 @@
 //! Executes the `failpoint` step: restarts a server with the point, follows its hits, and restarts it without.
 //!
 //! The second restart could hide what the point did to the server's memory, such as a lock that stays taken. So an
-//! action that has used up its hits ends without one.
+//! action that has used up its hits ends without one, unless processes have started or ended since the first hit.
 
 use harness::plan::Nanos;
 
@@ -14,7 +14,8 @@ use crate::run::{
 /// Turns on the failpoint of the step at `position`, instead of any earlier one on the node.
 pub fn begin(world: &mut World<'_>, position: usize, node: usize, lasting: Nanos) {
     if let Some(earlier) = world.faults.failpoint_step(node) {
-        end_early(world, earlier);
+        world.core.cancel_tasks(|task| task == Task::EndFault(earlier));
+        world.faults.end(&mut world.core, earlier);
     }
     world.faults.begin(&mut world.core, position, ActiveFault::Failpoint(node), lasting);
     // A server that is down gets the point at its next start.
@@ -24,7 +25,8 @@ pub fn begin(world: &mut World<'_>, position: usize, node: usize, lasting: Nanos
 /// Restarts a node's server if it still has the point of a step that has ended.
 pub fn clear(world: &mut World<'_>, node: usize) {
     let has_ended = world.core.failpoint_step(node).is_some_and(|position| !world.faults.is_active(position));
-    if has_ended && !world.core.is_failpoint_spent(node) {
+    let holders = failpoints::holders(&mut world.core, node);
+    if has_ended && !world.core.is_failpoint_spent(node, &holders) {
         world.stop_server(node, Nanos::ZERO);
     }
 }
@@ -40,26 +42,20 @@ pub fn await_first_hit(world: &mut World<'_>, node: usize) {
 /// Handles the awaited hit with this `number`.
 pub fn on_hit(world: &mut World<'_>, node: usize, number: u64) {
     let core = &mut world.core;
-    let Some((position, point)) = core.failpoint_step(node).zip(failpoints::current(core, node)) else { return };
+    let Some(point) = failpoints::current(core, node) else { return };
     if failpoints::has_other_points(core, node, &point) {
         return failpoints::record_shared_hit(core, node, &point);
     }
     if number == 1 {
         failpoints::record_first_hit(core, node, &point);
+        let holders = failpoints::holders(core, node);
+        core.set_failpoint_holders(node, holders);
     }
     match point.last_hit() {
         Some(last) if last > number => world.function_entries.await_failpoint(core, node, number, last),
-        Some(_) => {
-            core.mark_failpoint_spent(node);
-            end_early(world, position);
-        }
+        Some(_) => core.mark_failpoint_spent(node),
         None => {}
     }
-}
-
-fn end_early(world: &mut World<'_>, position: usize) {
-    world.core.cancel_tasks(|task| task == Task::EndFault(position));
-    world.faults.end(&mut world.core, position);
 }
 
 impl World<'_> {

@@ -219,7 +219,7 @@ fn apply_action(
             if !world.servers.is_running(node) {
                 return machine_down();
             }
-            world.kill_server(node);
+            world.kill_server(node)?;
             world.core.schedule(*down, Task::StartServer(node));
         }
         Action::KillProcess { younger, .. } => {
@@ -229,7 +229,7 @@ fn apply_action(
             if world.servers.kill_process(&mut world.core, node, *younger) {
                 world.faults.note_killed_process(node, world.core.cluster.now_ns());
             } else {
-                world.kill_server(node);
+                world.kill_server(node)?;
                 world.core.schedule(KILL_PROCESS_DOWNTIME, Task::StartServer(node));
             }
         }
@@ -331,7 +331,7 @@ fn apply_action(
                 return Ok(Err(NoEffect::FixedAddress { machine: machine_names[node].clone() }));
             }
             if world.servers.is_running(node) {
-                world.kill_server(node);
+                world.kill_server(node)?;
                 world.core.schedule(*down, Task::StartServer(node));
             }
             world.addresses.change(&mut world.core, node, *reuses);
@@ -379,7 +379,7 @@ fn cut_power(
 ) -> Result<(), Stop> {
     // The power loss matters even if the server was already killed, because its writes may still be unsynced.
     if world.servers.is_running(node) {
-        world.kill_server(node);
+        world.kill_server(node)?;
     }
 
     let includes_partial_lines = true;

@@ -36,7 +36,7 @@ use crate::{
         secrets,
         settings::{Restart, StoredData},
         steps::{Action, StepKind},
-        terms::{ExcuseTerm, Need, ObligationKind},
+        terms::{CoverageGap, ExcuseTerm, Need, ObligationKind},
         workloads,
     },
 };
@@ -132,8 +132,15 @@ pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Te
         Some(Need::Variable) if system.shell().is_some_and(|shell| shell.inherits(value, need.name(1))) => true,
         Some(_) => configuration_terms(plan).contains(need),
         // Any other term is an obligation, such as an upgrade that must happen. The evidence records those directly.
-        None => evidence.count(&Row::Met(need.clone())) > 0,
+        None => evidence.count(&Row::Met(need.clone())) > 0 && !is_unobserved_failpoint(evidence, need),
     }
+}
+
+/// Whether an obligation is that of a failpoint, and counts as met only because the run could not see its hits.
+fn is_unobserved_failpoint(evidence: &Evidence, obligation: &Term) -> bool {
+    let has_gap = |gap: CoverageGap| evidence.count(&Row::Gap(gap.with(&[obligation.name(0), obligation.name(1)]))) > 0;
+    ObligationKind::from_term(obligation) == Some(ObligationKind::Failpoint)
+        && (has_gap(CoverageGap::UnobservedFailpoint) || has_gap(CoverageGap::SharedFailpoint))
 }
 
 /// Whether an excuse (an event that relaxes a checker, such as a full disk that allows a server to exit) could have
@@ -363,7 +370,8 @@ fn subject_need(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedF
 fn evidence_needs(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
     let checker = failure.verdict.check.as_str();
     let is_relevant = |obligation: &Term| match ObligationKind::from_term(obligation) {
-        Some(ObligationKind::Upgrade | ObligationKind::Rollback | ObligationKind::Failpoint) => true,
+        Some(ObligationKind::Upgrade | ObligationKind::Rollback) => true,
+        Some(ObligationKind::Failpoint) => !is_unobserved_failpoint(evidence, obligation),
         Some(ObligationKind::Invariant) => {
             obligation.name(1) == EventInvariant::PROPERTY
                 && is_failure_about(SubjectKind::Invariant, obligation.name(0), failure)

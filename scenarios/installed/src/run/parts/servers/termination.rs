@@ -156,6 +156,7 @@ impl Servers {
             return Ok(false);
         }
 
+        logs.read_files_before_exit(core, node)?;
         self.kill(core, node, Exit::Exited(Text::from(status.to_string())));
         self.by_node[node].is_finished_job = true;
         core.machines.set_absent(node, true);
