@@ -106,6 +106,22 @@ pub fn cases() -> Vec<Case> {
             wait(run, 60);
         })
     });
+    // The followers hibernate. They notice that their leader's store is down, but not that it is cut off.
+    let asleep = pair("work-ends-in-time", "overdue/election", |run, is_wrong| {
+        cluster(run);
+        (1..=3).for_each(|node| _ = run.fact(node, raft::Fact::Hibernated { region: 1, peer: 10 + u64::from(node) }));
+        run.simulator(1, SimulatorEvent::FaultInjected { kind: "lasts: isolate".into() });
+        run.fact(1, raft::Fact::Woken { region: 1, peer: 11, reason: "safe-point".into() });
+        role(run, 1, "follower");
+        if is_wrong {
+            run.kill(1);
+        }
+        // Other work shows that the checker runs.
+        debt(run, 4, 0);
+        wait(run, 1);
+        debt(run, 0, 0);
+        wait(run, 90);
+    });
     let pending = pair("work-ends-in-time", "overdue/load or eviction of the cache", |run, is_wrong| {
         cached(cluster(run), ("none", "pending"));
         if is_wrong {
@@ -135,7 +151,7 @@ pub fn cases() -> Vec<Case> {
         let cause = scenarios::event::Exit::Exited("asked to stop and did not in time".into());
         run.simulator(1, SimulatorEvent::ProcessExited { cause });
     });
-    late.chain(faults).chain([pending, wiped, stops]).flatten().collect()
+    late.chain(faults).chain([asleep, pending, wiped, stops]).flatten().collect()
 }
 
 /// Three stores serve region 1, and the first one leads it.

@@ -4,7 +4,10 @@ use node::region::{Region, RegionId, Role, StoreId};
 
 use super::{Job, view::View};
 use crate::{
-    check::context::jobs::{Log, ProcessJobs},
+    check::context::{
+        health::Condition,
+        jobs::{Log, ProcessJobs},
+    },
     event::NodeId,
     plan::knobs,
 };
@@ -64,9 +67,14 @@ pub(super) fn elections(view: &View<'_>) -> Vec<Job> {
             leads && view.context.health().disk_hangs(node) && !log(view, node, region.id).waits_for_disk
         };
         let replica = |node| view.context.processes().replica(node, region.id);
-        let leads_and_works =
-            |node| replica(node).is_some_and(|it| it.leads) && view.context.health().works_from_ns(node).is_some();
-        let is_asleep = nodes().filter_map(replica).all(|it| it.hibernates) && nodes().any(leads_and_works);
+        let works = |node| view.context.health().works_from_ns(node).is_some();
+        let leads_and_works = |node| replica(node).is_some_and(|it| it.leads) && works(node);
+        let is_cut_off = |node| works(node) && view.context.health().condition(node) == Condition::Gone;
+        // A leader that is cut off may wake up and step down, and its followers cannot know that.
+        let has_unseen_leader = nodes().all(works) && nodes().any(is_cut_off);
+        let seen = nodes().filter(|node| !(has_unseen_leader && is_cut_off(*node)));
+        let is_asleep =
+            seen.filter_map(replica).all(|it| it.hibernates) && (has_unseen_leader || nodes().any(leads_and_works));
         let node = nodes().find(|node| view.is_healthy(*node))?;
         (view.leader(region).is_none() && !nodes().any(is_idle_leader) && !is_asleep).then(|| job(node, region.id, 0))
     };
