@@ -84,6 +84,8 @@ fn a_fault_hides_no_endless_loop_but_may_interrupt_a_long_computation() {
     let found = interrupted("faults", "restart = 'always'\n", KILL);
     expect(found, 1, &[Class("liveness"), Quotes("`count_in_handler`")]);
     expect(interrupted("faults-until-alarm", "", KILL), 0, &[Passed(1)]);
+    // SIGTERM arrives inside a handler of SIGSEGV that would have returned.
+    expect(interrupted("faults-until-alarm", "", &KILL.replace("kill", "restart")), 0, &[Passed(1)]);
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use std::{cmp::Reverse, fs};
 
 use super::{Cluster, HostId, ProgramId, forks::ForkState};
-use crate::{isolate, root};
+use crate::{isolate, kernel::signal::Effect, root};
 
 impl Cluster {
     /// Whether a machine has any live process.
@@ -70,6 +70,11 @@ impl Cluster {
 
     /// Sends a real signal to the process in slot `process`, and tells the scheduler that it is pending.
     pub(super) fn signal_process(&mut self, process: u32, signal: i32) {
+        // Like a kill, a fatal signal may interrupt the handler of a fault that would have recovered.
+        if matches!(self.memory.kernel().schedule.processes[process as usize].effect(signal as u32), Effect::Fatal) {
+            self.memory.find_stuck_crash_handlers(process);
+            self.report_caught_crashes();
+        }
         let schedule = &mut self.memory.kernel().schedule;
         isolate::kill(schedule.processes[process as usize].pid, signal);
         schedule.post(process, None, signal as u32);
