@@ -60,8 +60,7 @@ fn no_other_family_has_expensive_plans() {
         "[node.db]\ncommand = 'exec /here/keeper serve log'\n{caches}{}",
         CLIENT.replace("10s", "8s")
     ));
-    for (seed, text, events_max) in
-        [(17, "failed-call", 90_000), (28, "\"damage\"", 45_000), (112, "\"fill\"", 210_000)]
+    for (seed, text, events_max) in [(5, "failed-call", 90_000), (45, "\"damage\"", 45_000), (180, "\"fill\"", 210_000)]
     {
         assert_cheap(&folder, seed, text, events_max);
     }
