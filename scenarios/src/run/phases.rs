@@ -143,7 +143,8 @@ pub(crate) async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
         // Checkers judge the answers. The operations have deadlines of their own.
         let took = Latencies::default();
         let _ = admin.carry_out(AdminCommand::Work { lasting: WORK, took: took.clone() }).await;
-        if let Some(reason) = slow_answers(&mut took.lock(), &cluster.plan().knobs) {
+        let has_transfer = cluster.plan().steps.iter().any(|step| matches!(step.action, Action::TransferLeader { .. }));
+        if let Some(reason) = slow_answers(&mut took.lock(), &cluster.plan().knobs, has_transfer) {
             cluster.record(operator, SimulatorEvent::ConvergeEnded { reasons: vec![reason.into()] });
         }
         rest(cluster, deadline_ns).await;
@@ -155,12 +156,17 @@ pub(crate) async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
 ///
 /// An operation needs up to ten messages, one after the other: for a timestamp, for the route to the leader,
 /// and for a quorum. Most operations of the sound store need a quarter of the limit.
-fn slow_answers(took: &mut [Duration], knobs: &Knobs) -> Option<String> {
+fn slow_answers(took: &mut [Duration], knobs: &Knobs, has_transfer: bool) -> Option<String> {
     took.sort_unstable();
     let slow = *took.get(took.len() * 3 / 4)?;
     let [message, sync, write, read] = [knobs::NET_DELAY, knobs::DISK_SYNC, knobs::DISK_WRITE, knobs::DISK_READ]
         .map(|knob| knobs.get(knob).most.duration());
-    let limit = 10 * message + 3 * sync + 5 * (write + read) + SERVED_WITHIN;
+    let mut limit = 10 * message + 3 * sync + 5 * (write + read) + SERVED_WITHIN;
+    // A late step may just have begun a transfer. If its one message is lost, the leader takes no writes for an
+    // election timeout, and the clients back off for up to as long.
+    if has_transfer && knobs.get(knobs::NET_LOSS) > Ratio::ZERO {
+        limit += Duration::from_nanos(2 * knobs.get(knobs::RAFT_TICK).0 * knobs.get(knobs::RAFT_ELECTION_TICKS));
+    }
     // On slower links, frames wait for each other. Lost messages wait for the next heartbeat.
     let is_clear = knobs.get(knobs::NET_CAPACITY) >= Size::mib(1) && knobs.get(knobs::NET_LOSS) <= Ratio::percent(3);
     (is_clear && slow > limit)
@@ -269,5 +275,22 @@ async fn rest(cluster: &Cluster, deadline_ns: u64) {
         if settle(cluster, deadline_ns).await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_transfer_that_may_be_lost_lets_clients_wait_for_an_election_timeout() {
+        let (clear, mut lossy) = (Knobs::default(), Knobs::default());
+        lossy.set(knobs::NET_LOSS, Ratio::percent(2));
+        let timeout = Duration::from_nanos(clear.get(knobs::RAFT_TICK).0 * clear.get(knobs::RAFT_ELECTION_TICKS));
+        let is_slow = |took, knobs, has_transfer| slow_answers(&mut [took], knobs, has_transfer).is_some();
+        assert!(!is_slow(timeout, &lossy, true));
+        assert!(
+            is_slow(3 * timeout, &lossy, true) && is_slow(timeout, &lossy, false) && is_slow(timeout, &clear, true)
+        );
     }
 }
