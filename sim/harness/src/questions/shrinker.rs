@@ -24,6 +24,9 @@ const ANCHORING_TIME_DIVISOR: u32 = 5;
 /// more than one step less.
 const SHORT_PLAN_STEPS: usize = 8;
 
+/// That holds only after this many attempts. With slower runs, the spare time would not suffice for a failure rate.
+const ATTEMPTS_BEFORE_MEASURING: u64 = 10;
+
 /// Shrinks a failing plan by running candidate plans on a worker pool, until a wall-clock deadline.
 pub struct Shrinker {
     /// The pool that runs the candidates. It need not confirm each failure, because the search verifies its final
@@ -107,7 +110,7 @@ impl Shrinker {
 
         let last_deadline = self.deadline + self.spare_time;
         loop {
-            let deadline = if shrinking.is_short() { self.deadline } else { last_deadline };
+            let deadline = if shrinking.may_use_spare_time() { last_deadline } else { self.deadline };
             if !shrinking.try_suggestions(deadline, |best| backend.shrink_shortcuts(&best.plan, &best.result))? {
                 break;
             }
@@ -151,7 +154,7 @@ impl Shrinking<'_> {
         let mut has_skipped_candidates = false;
         while !search.is_finished() {
             // The last round is long and rarely removes a step, so it would only use up the spare time.
-            let gets_spare_time = !search.is_in_last_round() && !self.is_short();
+            let gets_spare_time = !search.is_in_last_round() && self.may_use_spare_time();
             let removal_deadline = if gets_spare_time { deadline + spare_time } else { deadline };
             let found = match self.find(removal_deadline, search.candidates(true))? {
                 Err(Ending::Exhausted) => self.find(deadline, search.candidates(false))?,
@@ -174,8 +177,8 @@ impl Shrinking<'_> {
         Ok(())
     }
 
-    fn is_short(&self) -> bool {
-        self.best.plan.body.steps.len() <= SHORT_PLAN_STEPS
+    fn may_use_spare_time(&self) -> bool {
+        self.best.plan.body.steps.len() > SHORT_PLAN_STEPS || self.best.attempts < ATTEMPTS_BEFORE_MEASURING
     }
 
     /// Adopts the first of the plans that the system suggests, if one reproduces the failure. Returns whether one did.
