@@ -55,6 +55,7 @@ pub fn cases() -> Vec<Case> {
             boot(run);
             run.changed(1, &region(1, "", "m", 2), "split", 6).changed(1, &region(2, "m", "", 2), "split", 6);
             batches_fail(run);
+            writes_fail(run, 1);
         }),
         passes(CHECK, "two of three stores have a fault", |run| {
             boot(run);

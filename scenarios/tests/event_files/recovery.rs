@@ -334,15 +334,18 @@ fn ends() -> Vec<Case> {
         passes(check, "a forgotten recovery is repeated without the store that was lost meanwhile", |run| {
             second_loss(run);
             run.fact(0, Placement::Started { stores: 3, regions: 1 });
-            recovery_begins(run, 1);
-            runs_out_of_time(run);
+            recovery_begins(run, 3);
+            let cause = "the time limit has passed";
+            stage(run, "exit-force-leader", 4, cause);
+            stage(run, "failed", 5, cause);
+            run.fact(0, Placement::RecoveryEnded { outcome: "failed".into(), step: 5, cause: cause.into() });
         }),
         violates(check, "gave-up", "a forgotten recovery is repeated with the store that was lost meanwhile", |run| {
             second_loss(run);
             run.fact(0, Placement::Started { stores: 3, regions: 1 });
             run.fact(0, Placement::RecoveryStoreFailed { store: 2 });
-            recovery_begins(run, 1);
-            runs_out_of_time(run);
+            recovery_begins(run, 3);
+            stage(run, "exit-force-leader", 4, "the time limit has passed");
         }),
         violates(check, "not-ended", "the run ends before the recovery", |run| {
             recovery_begins(run, 1);
