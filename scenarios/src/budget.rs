@@ -178,7 +178,7 @@ impl Excess {
     }
 }
 
-/// Takes the order of the list for the order in time, as it is in generated plans.
+/// Whether a recovery begins while a survivor is down or blocked. It assumes that the steps are listed in time order.
 fn blocks_recovery(plan: &Plan) -> bool {
     let mut is_blocked = false;
     let mut down = SortedVectorSet::new();

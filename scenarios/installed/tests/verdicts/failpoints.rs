@@ -105,7 +105,7 @@ fn failpoints_are_faults_and_excuse_only_their_own_panics() {
     assert!(Command::new("strip").arg(folder.path("server")).status().is_ok_and(|status| status.success()));
     folder.expect(&with("retries"), &step("save", "return"), 0, Gap(&["unobserved-failpoint", "save"]));
 
-    // A build without failpoints passes the saved plan, whether or not it has the bug.
+    // A build without failpoints cannot hit the bug, so its pass proves nothing.
     folder.write("system.toml", &with("complains"));
     folder.write("server", "#!/bin/sh\nexec sleep 1d\n");
     expect(folder.line(&format!("replay {plan} --system system.toml")), 3, &[Lacked(&["failpoint", "save"])]);

@@ -48,7 +48,7 @@ const REPORT_TIME_MIN: Duration = Duration::from_secs(20);
 /// The search for lost writes gets one part in this many of the budget, and the page half as much.
 const EXTRAS_TIME_DIVISOR: u32 = 6;
 
-/// The share of its remaining time that `shrink` keeps for the regression test, unless the plan is still long.
+/// The share of its remaining time that `shrink` keeps for the regression test, unless the plan is long or slow.
 const MEASURING_TIME_SHARE: f64 = 0.4;
 
 /// The `Accept:` line after an unfinished search, whose remaining steps need not be the failure's cause.

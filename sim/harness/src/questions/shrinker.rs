@@ -24,7 +24,8 @@ const ANCHORING_TIME_DIVISOR: u32 = 5;
 /// more than one step less.
 const SHORT_PLAN_STEPS: usize = 8;
 
-/// That holds only after this many attempts. With slower runs, the spare time would not suffice for a failure rate.
+/// Any plan gets spare time until this many attempts are over. If runs are that slow, the time would not suffice to
+/// measure a failure rate.
 const ATTEMPTS_BEFORE_MEASURING: u64 = 10;
 
 /// Shrinks a failing plan by running candidate plans on a worker pool, until a wall-clock deadline.
@@ -34,7 +35,7 @@ pub struct Shrinker {
     pub pool: Pool,
     /// The wall-clock time at which the search abandons its candidates.
     pub deadline: Instant,
-    /// The time after the deadline that the search may use to remove the steps of a long plan.
+    /// The time after the deadline that the search may use to remove the steps of a long or slow plan.
     pub spare_time: Duration,
 }
 
@@ -148,7 +149,7 @@ impl Shrinker {
 
 impl Shrinking<'_> {
     /// Applies the general simplifications until none is left or time runs out: fewer steps, shorter times and default
-    /// settings. Only removing the steps of a long plan may use the `spare_time` after the `deadline`.
+    /// settings. Only removing the steps of a long or slow plan may use the `spare_time` after the `deadline`.
     fn simplify(&mut self, deadline: Instant, spare_time: Duration) -> anyhow::Result<()> {
         let mut search = self.best.plan.system.typed.start_shrinking(&self.best.plan);
         let mut has_skipped_candidates = false;

@@ -28,7 +28,7 @@ pub const UNSUPPORTED_RETURN: &str = "Return is not supported for the fail point
 const VARIABLE: &str = "FAILPOINTS";
 
 /// Parts of the path of fail-rs's source: from a registry, from `cargo vendor`, and from git.
-const SOURCE_PATHS: [&str; 3] = ["/fail-0.", "/fail/src/lib.rs", "/fail-rs"];
+const SOURCE_PATHS: [&str; 3] = ["/fail-0.", "vendor/fail/src/lib.rs", "/git/checkouts/fail-rs-"];
 
 /// Returns the point and the action of the step at `position`, if it is a `failpoint` step.
 pub fn of_step(core: &Core<'_>, position: usize) -> Option<Failpoint> {
