@@ -9,6 +9,7 @@ mod dead_files;
 mod housekeeping;
 mod log_syncs;
 mod ranges;
+mod transfers;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,7 +23,7 @@ use sorted_vector_map::SortedVectorMap;
 
 pub use self::housekeeping::Goals;
 
-use self::{abstract_states::AbstractStates, housekeeping::Housekeeping, log_syncs::LogSyncs};
+use self::{abstract_states::AbstractStates, housekeeping::Housekeeping, log_syncs::LogSyncs, transfers::Transfers};
 use crate::{
     check::placement::Tables,
     event::{Body, Event, Header, NodeId, SimulatorEvent},
@@ -65,6 +66,7 @@ pub struct ClusterState {
     abstract_states: AbstractStates,
     housekeeping: Housekeeping,
     log_syncs: LogSyncs,
+    transfers: Transfers,
 }
 
 impl harness::system::State<crate::Store> for ClusterState {
@@ -79,6 +81,7 @@ impl harness::system::State<crate::Store> for ClusterState {
             abstract_states: AbstractStates::default(),
             housekeeping: Housekeeping::default(),
             log_syncs: LogSyncs::default(),
+            transfers: Transfers::default(),
         }
     }
 
@@ -177,9 +180,11 @@ impl ClusterState {
                     replica.leads = (role.as_str() == "leader").then_some(*term);
                     if replica.leads.is_some() {
                         self.elected_ns.insert(*region, event.time_ns);
+                        self.transfers.end(*region, event.time_ns);
                     }
                 }
             }
+            raft::Fact::TransferStarted { region, .. } => self.transfers.begin(*region, event.time_ns),
             _ => {}
         }
     }

@@ -141,10 +141,11 @@ pub(crate) async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
     cluster.record(operator, SimulatorEvent::ConvergeEnded { reasons });
     if has_converged {
         // Checkers judge the answers. The operations have deadlines of their own.
-        let took = Latencies::default();
+        let (took, began_ns, knobs) = (Latencies::default(), sim.true_ns(), &cluster.plan().knobs);
         let _ = admin.carry_out(AdminCommand::Work { lasting: WORK, took: took.clone() }).await;
-        let has_transfer = cluster.plan().steps.iter().any(|step| matches!(step.action, Action::TransferLeader { .. }));
-        if let Some(reason) = slow_answers(&mut took.lock(), &cluster.plan().knobs, has_transfer) {
+        let timeout_ns = knobs.get(knobs::RAFT_TICK).0 * knobs.get(knobs::RAFT_ELECTION_TICKS);
+        let transfer_ns = cluster.recorder().with_state(|state| state.longest_transfer_ns(began_ns, timeout_ns));
+        if let Some(reason) = slow_answers(&mut took.lock(), knobs, Duration::from_nanos(transfer_ns)) {
             cluster.record(operator, SimulatorEvent::ConvergeEnded { reasons: vec![reason.into()] });
         }
         rest(cluster, deadline_ns).await;
@@ -155,17 +156,18 @@ pub(crate) async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
 /// Says so if clients of a healthy cluster wait for more than the network and the disks.
 ///
 /// An operation needs up to ten messages, one after the other: for a timestamp, for the route to the leader,
-/// and for a quorum. Most operations of the sound store need a quarter of the limit.
-fn slow_answers(took: &mut [Duration], knobs: &Knobs, has_transfer: bool) -> Option<String> {
+/// and for a quorum. Most operations of the sound store need a quarter of the limit. `transfer` is the longest time
+/// for which a leader transfer was in progress while the clients worked.
+fn slow_answers(took: &mut [Duration], knobs: &Knobs, transfer: Duration) -> Option<String> {
     took.sort_unstable();
     let slow = *took.get(took.len() * 3 / 4)?;
     let [message, sync, write, read] = [knobs::NET_DELAY, knobs::DISK_SYNC, knobs::DISK_WRITE, knobs::DISK_READ]
         .map(|knob| knobs.get(knob).most.duration());
     let mut limit = 10 * message + 3 * sync + 5 * (write + read) + SERVED_WITHIN;
-    // A late step may just have begun a transfer. If its one message is lost, the leader takes no writes for an
-    // election timeout, and the clients back off for up to as long.
-    if has_transfer && knobs.get(knobs::NET_LOSS) > Ratio::ZERO {
-        limit += Duration::from_nanos(2 * knobs.get(knobs::RAFT_TICK).0 * knobs.get(knobs::RAFT_ELECTION_TICKS));
+    // If the one message of a transfer is lost, the leader takes no writes until it gives up, and the clients back off
+    // for up to as long.
+    if knobs.get(knobs::NET_LOSS) > Ratio::ZERO {
+        limit += 2 * transfer;
     }
     // On slower links, frames wait for each other. Lost messages wait for the next heartbeat.
     let is_clear = knobs.get(knobs::NET_CAPACITY) >= Size::mib(1) && knobs.get(knobs::NET_LOSS) <= Ratio::percent(3);
@@ -283,14 +285,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_transfer_that_may_be_lost_lets_clients_wait_for_an_election_timeout() {
+    fn clients_may_wait_only_for_a_transfer_that_may_be_lost() {
         let (clear, mut lossy) = (Knobs::default(), Knobs::default());
         lossy.set(knobs::NET_LOSS, Ratio::percent(2));
-        let timeout = Duration::from_nanos(clear.get(knobs::RAFT_TICK).0 * clear.get(knobs::RAFT_ELECTION_TICKS));
-        let is_slow = |took, knobs, has_transfer| slow_answers(&mut [took], knobs, has_transfer).is_some();
-        assert!(!is_slow(timeout, &lossy, true));
-        assert!(
-            is_slow(3 * timeout, &lossy, true) && is_slow(timeout, &lossy, false) && is_slow(timeout, &clear, true)
-        );
+        let (lost, quick) = (Duration::from_millis(500), Duration::from_millis(5));
+        let is_slow = |took, knobs, transfer| slow_answers(&mut [took], knobs, transfer).is_some();
+        assert!(!is_slow(lost, &lossy, lost));
+        assert!(is_slow(3 * lost, &lossy, lost) && is_slow(lost, &lossy, quick) && is_slow(lost, &clear, lost));
     }
 }
