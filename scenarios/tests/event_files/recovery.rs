@@ -485,6 +485,12 @@ fn leaders() -> Vec<Case> {
             force_leader_entered(run);
             run.simulator(0, SimulatorEvent::Healed {}).wait_ms(11_000).committed(3, 7, 7);
         }),
+        violates("force-leader-commits", "commits-nothing", "the second loss takes no peer of the region", |run| {
+            second_loss(run);
+            run.changed(3, &with_peers(&region(1, "", "", 1), 5, &[(11, 1), (13, 3)]), "conf-change", 6);
+            force_leader_entered(run);
+            run.simulator(0, SimulatorEvent::Healed {}).wait_ms(11_000).committed(3, 7, 6);
+        }),
         passes("force-leader-commits", "a force leader commits at once", |run| {
             two_writes(run);
             stores_lost(run, &[1, 2]);

@@ -4,15 +4,16 @@
 //! a force leader must not step down because of the plan. A force leader commits the entries that all surviving voters
 //! have. So it must soon commit its own first entry, regardless of what learners do.
 //!
-//! If another store is lost during the recovery, only the force leaders of the next recovery must commit. The loss can
-//! block a region without a peer on that store, too: a voter's snapshot may have to wait for a neighbour to catch up.
+//! If another store is lost during the recovery, a region with a peer there must commit only in the next recovery.
+
+use std::sync::Arc;
 
 use failpoints::mark;
 use node::{
     fact::Fact,
     pd::fact,
-    region::{PeerId, RegionId},
-    store::fact::{raft, recovery},
+    region::{PeerId, Region, RegionId},
+    store::fact::{raft, recovery, region},
 };
 use sorted_vector_map::SortedVectorMap;
 
@@ -21,6 +22,7 @@ use harness::verdict::Class;
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
     event::{Body, Event, NodeId, SimulatorEvent, Topic},
+    plan::knobs,
     site::check as site,
 };
 
@@ -38,15 +40,26 @@ pub const FORCE_LEADER_COMMITS: CheckSpec<Store> = CheckSpec {
     name: "force-leader-commits",
     family: "placement",
     class: Class::Liveness,
-    property: "A force leader commits an entry within 10 s after all faults have ended.",
+    property: "A force leader commits an entry within 10 s, or six election timeouts, after all faults have ended.",
     source: "tikv#18197",
-    topics: &[Topic::Raft, Topic::Serving, Topic::Committed, Topic::Recovery, Topic::Process, Topic::Plan],
+    topics: &[
+        Topic::Raft,
+        Topic::Serving,
+        Topic::Committed,
+        Topic::Recovery,
+        Topic::Region,
+        Topic::Process,
+        Topic::Plan,
+    ],
     make: || Box::new(ForceLeaderCommits::default()),
 };
 
 /// A force leader must commit an entry within this true time after all faults have ended. It needs
 /// every surviving voter, so a partition delays it for as long as the partition lasts.
 const BOUND_NS: u64 = 10_000_000_000;
+
+/// The bound in election timeouts, if that is longer. A force leader waits five for a voter that refuses its snapshot.
+const BOUND_TIMEOUTS: u64 = 6;
 
 #[derive(Default)]
 struct ForceLeadersStay {
@@ -85,6 +98,8 @@ impl Check<Store> for ForceLeadersStay {
 #[derive(Default)]
 struct ForceLeaderCommits {
     waiting: SortedVectorMap<(NodeId, RegionId), (PeerId, u64)>,
+    /// The members of each region, as each store knows them.
+    regions: SortedVectorMap<(NodeId, RegionId), Arc<Region>>,
     /// A force leader needs every surviving voter, so its time begins when all faults have ended.
     healed_ns: Option<u64>,
     judged: u64,
@@ -105,25 +120,36 @@ impl Check<Store> for ForceLeaderCommits {
             Body::Node(Fact::Raft(raft::Fact::PeerClosed { region, .. })) => {
                 self.waiting.remove(&(event.node, *region));
             }
+            Body::Node(Fact::Region(region::Fact::Changed { region, .. })) => {
+                self.regions.insert((event.node, region.id), region.clone());
+            }
             Body::Simulator(SimulatorEvent::Healed {}) => self.healed_ns = Some(event.time_ns),
             Body::Simulator(SimulatorEvent::ProcessExited { .. }) => {
                 self.waiting.retain(|(node, _), _| *node != event.node)
             }
             _ => {}
         }
-        if context.cuts().later_losses().next().is_some() {
-            self.waiting.clear();
+        for store in context.cuts().later_losses() {
+            let has_peer_there = |region: &Arc<Region>| region.peers.iter().any(|peer| peer.store == *store);
+            self.waiting.retain(|leader, _| !self.regions.get(leader).is_some_and(has_peer_there));
         }
+        if self.waiting.is_empty() {
+            return Ok(());
+        }
+        let timeout_ns =
+            context.knobs().map_or(0, |all| all.get(knobs::RAFT_TICK).0 * all.get(knobs::RAFT_ELECTION_TICKS));
+        let bound_ns = BOUND_NS.max(BOUND_TIMEOUTS * timeout_ns);
         let Some(healed_ns) = self.healed_ns else {
-            let waits = |(_, since): &(PeerId, u64)| event.time_ns.saturating_sub(*since) > BOUND_NS;
+            let waits = |(_, since): &(PeerId, u64)| event.time_ns.saturating_sub(*since) > bound_ns;
             mark!(context.marks(), site::FORCE_LEADER_IS_CUT_OFF, self.waiting.values().any(waits));
             return Ok(());
         };
-        let is_late = |since: u64| event.time_ns.saturating_sub(since.max(healed_ns)) > BOUND_NS;
+        let is_late = |since: u64| event.time_ns.saturating_sub(since.max(healed_ns)) > bound_ns;
         let late = self.waiting.iter().find(|(_, (_, since))| is_late(*since));
         let Some(((_, region), (peer, _))) = late else { return Ok(()) };
+        let seconds = bound_ns / 1_000_000_000;
         let detail = format!(
-            "peer {peer} has been force leader of region {region} for more than 10 s and has committed nothing"
+            "peer {peer} has been force leader of region {region} for more than {seconds} s and has committed nothing"
         );
         Err(Violation::new("commits-nothing", detail))
     }
