@@ -43,8 +43,8 @@ pub struct Excess {
     /// TiFlash stores that are missing for the replicas of one table.
     tiflash: u64,
     recovery_timeout: Nanos,
-    /// Whether a fault without an end is still active when a recovery begins.
-    blocks_recovery: bool,
+    /// The most faults without an end that are active when a recovery begins.
+    recovery_blockers: usize,
 }
 
 impl Losses {
@@ -159,7 +159,7 @@ impl Excess {
             stores: if is_recovered { 0 } else { replicas.saturating_sub(remaining) },
             tiflash: losses.tiflash_limit_of(plan).map_or(0, |limit| losses.tiflash_replicas.saturating_sub(limit)),
             recovery_timeout: losses.recovery_timeout,
-            blocks_recovery: blocks_recovery(plan),
+            recovery_blockers: recovery_blockers(plan),
         }
     }
 
@@ -174,24 +174,25 @@ impl Excess {
             && self.stores <= other.stores
             && self.tiflash <= other.tiflash
             && self.recovery_timeout >= other.recovery_timeout
-            && (other.blocks_recovery || !self.blocks_recovery)
+            && self.recovery_blockers <= other.recovery_blockers
     }
 }
 
-/// Whether a recovery begins while a survivor is down or blocked. It assumes that the steps are listed in time order.
-fn blocks_recovery(plan: &Plan) -> bool {
-    let mut is_blocked = false;
+/// Counts the stopped survivors and the lasting faults at the start of each recovery, and returns the highest count. It
+/// assumes that the steps are listed in time order.
+fn recovery_blockers(plan: &Plan) -> usize {
+    let (mut most, mut faults) = (0, 0);
     let mut down = SortedVectorSet::new();
     for action in plan.steps.iter().map(|step| &step.action) {
         match action {
-            Action::UnsafeRecover { .. } if is_blocked || !down.is_empty() => return true,
-            Action::Heal {} => is_blocked = false,
+            Action::UnsafeRecover { .. } => most = most.max(faults + down.len()),
+            Action::Heal {} => faults = 0,
             Action::Stop { node } | Action::Crash { node, .. } => drop(down.insert(node.clone())),
             Action::Restart { node, .. } | Action::Wipe { node } | Action::Lose { node } => drop(down.remove(node)),
-            _ => is_blocked |= action.blocks_until_healed(),
+            _ => faults += usize::from(action.blocks_until_healed()),
         }
     }
-    false
+    most
 }
 
 #[cfg(test)]
@@ -260,6 +261,18 @@ mod tests {
         assert!(excess(&[recover]).is_within(&original));
         assert!(!excess(&[filter, recover]).is_within(&original));
         assert!(excess(&[filter, recover]).is_within(&excess(&[heal, filter, recover])));
+
+        let link = r#"from = "store-3", to = "pd""#;
+        for fault in [
+            format!(r#""lossy", {link}, drop = "90%""#),
+            format!(r#""slow-link", {link}, delay = "20s""#),
+            r#""disk-fault", node = "store-3", kind = "stall", delay = "20s""#.to_owned(),
+        ] {
+            let fault = &format!(r#"{{ at = "0s", do = {fault} }}, "#);
+            assert!(!excess(&[fault, recover]).is_within(&excess(&[fault, heal, recover])), "{fault}");
+            // A mild fault during the recovery does not let the end of another fault go.
+            assert!(!excess(&[filter, fault, recover]).is_within(&excess(&[filter, heal, fault, recover])), "{fault}");
+        }
 
         let stop = r#"{ at = "0s", do = "stop", node = "store-3" }, "#;
         let restart = r#"{ at = "1s", do = "restart", node = "store-3" }, "#;

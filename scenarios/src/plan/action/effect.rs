@@ -59,14 +59,17 @@ impl Action {
         self.effect().actor == Actor::Simulator && !ends_fault && !is_harmless
     }
 
-    /// Whether the step keeps a process from working or from reaching another, until a later step ends that.
+    /// Whether the step can keep a process from working or from reaching another, until a later step ends that.
     pub(crate) fn blocks_until_healed(&self) -> bool {
         match self {
             Self::Pause { lasting, .. }
             | Self::Partition { lasting, .. }
             | Self::Isolate { lasting, .. }
             | Self::Clog { lasting, .. }
+            | Self::SlowLink { lasting, .. }
+            | Self::Lossy { lasting, .. }
             | Self::Filter { lasting, count: None, .. }
+            | Self::DiskFault { lasting, count: None, .. }
             | Self::HoldTask { lasting, .. }
             | Self::HangDisk { lasting, .. } => lasting.is_none(),
             _ => false,
