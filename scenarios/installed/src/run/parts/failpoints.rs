@@ -27,9 +27,6 @@ pub const UNSUPPORTED_RETURN: &str = "Return is not supported for the fail point
 
 const VARIABLE: &str = "FAILPOINTS";
 
-/// Parts of the path of fail-rs's source: from a registry, from `cargo vendor`, and from git.
-const SOURCE_PATHS: [&str; 3] = ["/fail-0.", "vendor/fail/src/lib.rs", "/git/checkouts/fail-rs-"];
-
 /// Returns the point and the action of the step at `position`, if it is a `failpoint` step.
 pub fn of_step(core: &Core<'_>, position: usize) -> Option<Failpoint> {
     let Action::Failpoint { name, action, .. } = &core.plan.steps[position].action else { return None };
@@ -78,8 +75,20 @@ pub fn is_panic_message(core: &Core<'_>, host: usize, text: &str) -> bool {
 pub fn announces_injected_panic(core: &Core<'_>, host: usize, line: &str) -> bool {
     let messages = current(core, host).map(|point| point.panic_messages()).unwrap_or_default();
     let has_message = messages.iter().any(|message| line.contains(message));
-    let is_in_fail_rs = SOURCE_PATHS.iter().any(|path| line.contains(path));
-    !messages.is_empty() && is_in_fail_rs && (line.contains("panicked at ") || has_message)
+    !messages.is_empty() && names_source_of_fail_rs(line) && (line.contains("panicked at ") || has_message)
+}
+
+/// Whether a line has the path of fail-rs's only source file: from a registry, from `cargo vendor`, or from git.
+fn names_source_of_fail_rs(line: &str) -> bool {
+    let is_version = |text: &str| text.split('.').all(|part| part.parse::<u32>().is_ok());
+    line.match_indices("/src/lib.rs").any(|(end, _)| {
+        let mut directories = line[..end].rsplit(|it: char| !it.is_alphanumeric() && !"-._".contains(it));
+        match [(); 3].map(|()| directories.next().unwrap_or_default()) {
+            ["fail", "vendor", _] => true,
+            [_, repository, "checkouts"] => repository.starts_with("fail-rs-"),
+            [package, ..] => package.strip_prefix("fail-0.").is_some_and(is_version),
+        }
+    })
 }
 
 /// Stops the run without a verdict if a log line shows that the server's current point cannot return.
@@ -122,5 +131,31 @@ pub fn record_misses(core: &mut Core<'_>, is_observed: impl Fn(&mut Core<'_>, us
             ObligationStatus::Met
         };
         core.obligations.set_status(ObligationKind::Failpoint.qualified(&point.name, kind), status);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_paths_that_cargo_gives_fail_rs_are_its_source() {
+        for (path, is_source) in [
+            ("/home/ann/.cargo/registry/src/index.crates.io-1949cf8c/fail-0.5.1/src/lib.rs", true),
+            ("/home/ann/.cargo/git/checkouts/fail-rs-8c3a5b1e/5bc95a1/src/lib.rs", true),
+            ("/build/vendor/fail/src/lib.rs", true),
+            ("vendor/fail/src/lib.rs", true),
+            ("vendor/fail-0.4.0/src/lib.rs", true),
+            ("/home/ann/fail-rs-demo/src/lib.rs", false),
+            ("/home/ann/fail-0.1-demo/src/lib.rs", false),
+            ("/home/ann/fail-0.5.1/server/src/lib.rs", false),
+            ("/build/my-vendor/fail/src/lib.rs", false),
+            ("/build/vendor/failure/src/lib.rs", false),
+            ("src/fail/src/lib.rs", false),
+        ] {
+            for line in [format!("thread 'main' panicked at {path}:12:5:"), format!(r#"[location="{path}:12"]"#)] {
+                assert_eq!(names_source_of_fail_rs(&line), is_source, "{line}");
+            }
+        }
     }
 }
