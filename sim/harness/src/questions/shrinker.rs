@@ -93,21 +93,8 @@ impl Shrinker {
         first: RunResult,
         mut on_better: impl FnMut(&ShrunkPlan) -> anyhow::Result<()>,
     ) -> anyhow::Result<ShrunkPlan> {
-        let experiment = Experiment::new(&self.pool).about(&first);
-        let best = ShrunkPlan {
-            plan: AnyPlan { recorded: None, ..plan.clone() },
-            result: first,
-            history: None,
-            attempts: 0,
-            is_done: false,
-            blame: None,
-            test: None,
-            earlier_plans: Vec::new(),
-        };
-        let bar = Progress::begin(Work::Runs(None), &format!("{} steps", plan.body.steps.len()));
         let backend = plan.system.backend;
-
-        let mut shrinking = Shrinking { experiment, best, bar, on_better: &mut on_better };
+        let mut shrinking = Shrinking::new(Experiment::new(&self.pool), plan, first, &mut on_better);
 
         let last_deadline = self.deadline + self.spare_time;
         loop {
@@ -147,7 +134,28 @@ impl Shrinker {
     }
 }
 
-impl Shrinking<'_> {
+impl<'a> Shrinking<'a> {
+    fn new(
+        experiment: Experiment<'static>,
+        plan: &AnyPlan,
+        first: RunResult,
+        on_better: &'a mut dyn FnMut(&ShrunkPlan) -> anyhow::Result<()>,
+    ) -> Self {
+        let experiment = experiment.about(&first);
+        let best = ShrunkPlan {
+            plan: AnyPlan { recorded: None, ..plan.clone() },
+            result: first,
+            history: None,
+            attempts: 0,
+            is_done: false,
+            blame: None,
+            test: None,
+            earlier_plans: Vec::new(),
+        };
+        let bar = Progress::begin(Work::Runs(None), &format!("{} steps", plan.body.steps.len()));
+        Self { experiment, best, bar, on_better }
+    }
+
     /// Applies the general simplifications until none is left or time runs out: fewer steps, shorter times and default
     /// settings. Only removing the steps of a long or slow plan may use the `spare_time` after the `deadline`.
     fn simplify(&mut self, deadline: Instant, spare_time: Duration) -> anyhow::Result<()> {
@@ -225,5 +233,43 @@ impl Shrinking<'_> {
 
     fn finish(self) -> ShrunkPlan {
         self.best
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Plan,
+        counter::{Action, Counter},
+        experiment::InProcess,
+        plan::{Nanos, Step, When},
+        pool::worker::Job,
+        verdict::{Class, Verdict},
+    };
+
+    fn failure() -> RunResult {
+        let mut result = RunResult::harness("", "");
+        result.set_verdict(Verdict::new(Class::Safety, "fake", "", 0, 0, 0));
+        result
+    }
+
+    /// Shrinks a plan whose steps are all needless, with only the spare time left. Returns how many steps remain.
+    fn steps_left(steps: usize, attempts: u64) -> usize {
+        let mut plan = Plan::<Counter>::new("hand-written", 0, ());
+        let step = |by| Step { when: When::At(Nanos::secs(by)), action: Action::Add { by } };
+        plan.steps.extend((1..=steps as u64).map(step));
+        let (experiment, mut on_better) = (Experiment::on(InProcess(|_: &Job| failure())), |_: &ShrunkPlan| Ok(()));
+        let mut shrinking = Shrinking::new(experiment, &AnyPlan::from_typed(&plan), failure(), &mut on_better);
+        shrinking.best.attempts = attempts;
+        shrinking.simplify(Instant::now(), Duration::from_secs(3600)).unwrap();
+        shrinking.finish().plan.body.steps.len()
+    }
+
+    #[test]
+    fn a_short_plan_leaves_the_spare_time_for_measuring_unless_its_runs_are_slow() {
+        assert_eq!(steps_left(SHORT_PLAN_STEPS, ATTEMPTS_BEFORE_MEASURING), SHORT_PLAN_STEPS);
+        assert!(steps_left(SHORT_PLAN_STEPS, 0) < SHORT_PLAN_STEPS);
+        assert!(steps_left(5 * SHORT_PLAN_STEPS, ATTEMPTS_BEFORE_MEASURING) <= SHORT_PLAN_STEPS);
     }
 }
