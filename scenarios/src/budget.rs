@@ -11,7 +11,7 @@
 
 use sorted_vector_map::SortedVectorSet;
 
-use crate::plan::{Action, Cluster, Nanos, Node, NodeChange, Plan, knobs};
+use crate::plan::{Action, Cluster, Nanos, Node, NodeChange, Plan, action::Blocker, knobs};
 
 /// The stores that steps take away for good, and their replacements.
 #[derive(Clone, Debug, Default)]
@@ -43,8 +43,8 @@ pub struct Excess {
     /// TiFlash stores that are missing for the replicas of one table.
     tiflash: u64,
     recovery_timeout: Nanos,
-    /// The most faults without an end that are active when a recovery begins.
-    recovery_blockers: usize,
+    /// For each kind of [`Blocker`], the most that are active when a recovery begins.
+    recovery_blockers: [usize; Blocker::COUNT],
 }
 
 impl Losses {
@@ -174,22 +174,27 @@ impl Excess {
             && self.stores <= other.stores
             && self.tiflash <= other.tiflash
             && self.recovery_timeout >= other.recovery_timeout
-            && self.recovery_blockers <= other.recovery_blockers
+            && self.recovery_blockers.iter().zip(other.recovery_blockers).all(|(own, other)| *own <= other)
     }
 }
 
-/// Counts the stopped survivors and the lasting faults at the start of each recovery, and returns the highest count. It
-/// assumes that the steps are listed in time order.
-fn recovery_blockers(plan: &Plan) -> usize {
-    let (mut most, mut faults) = (0, 0);
+/// Counts the lasting faults at the start of each recovery. It assumes that the steps are listed in time order, and
+/// that `lift` and `resume` end all faults of their kinds. That suffices to notice when such a step is missing.
+fn recovery_blockers(plan: &Plan) -> [usize; Blocker::COUNT] {
+    let (mut most, mut active) = ([0; Blocker::COUNT], [0; Blocker::COUNT]);
     let mut down = SortedVectorSet::new();
     for action in plan.steps.iter().map(|step| &step.action) {
         match action {
-            Action::UnsafeRecover { .. } => most = most.max(faults + down.len()),
-            Action::Heal {} => faults = 0,
+            Action::UnsafeRecover { .. } => {
+                active[Blocker::Stop as usize] = down.len();
+                most = std::array::from_fn(|kind| active[kind].max(most[kind]));
+            }
+            Action::Heal {} => active.fill(0),
+            Action::Lift { .. } => (active[Blocker::Filter as usize], active[Blocker::HeldTask as usize]) = (0, 0),
+            Action::Resume { .. } => active[Blocker::Pause as usize] = 0,
             Action::Stop { node } | Action::Crash { node, .. } => drop(down.insert(node.clone())),
             Action::Restart { node, .. } | Action::Wipe { node } | Action::Lose { node } => drop(down.remove(node)),
-            _ => faults += usize::from(action.blocks_until_healed()),
+            _ => action.blocker().into_iter().for_each(|kind| active[kind as usize] += 1),
         }
     }
     most
@@ -271,8 +276,14 @@ mod tests {
             let fault = &format!(r#"{{ at = "0s", do = {fault} }}, "#);
             assert!(!excess(&[fault, recover]).is_within(&excess(&[fault, heal, recover])), "{fault}");
             // A mild fault during the recovery does not let the end of another fault go.
-            assert!(!excess(&[filter, fault, recover]).is_within(&excess(&[filter, heal, fault, recover])), "{fault}");
+            let original = excess(&[filter, heal, fault, recover]);
+            assert!(!excess(&[filter, fault, recover]).is_within(&original), "{fault}");
+            assert!(!excess(&[filter, recover]).is_within(&original), "{fault}");
         }
+        let lift = r#"{ at = "1s", do = "lift" }, "#;
+        assert!(!excess(&[filter, recover]).is_within(&excess(&[filter, lift, recover])));
+        let [pause, resume] = ["pause", "resume"].map(|it| format!(r#"{{ at = "0s", do = "{it}", node = "pd" }}, "#));
+        assert!(!excess(&[&pause, recover]).is_within(&excess(&[&pause, &resume, recover])));
 
         let stop = r#"{ at = "0s", do = "stop", node = "store-3" }, "#;
         let restart = r#"{ at = "1s", do = "restart", node = "store-3" }, "#;

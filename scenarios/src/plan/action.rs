@@ -7,6 +7,7 @@ mod general;
 
 use harness::plan::{Endpoint, Nanos, Node, Nodes, PointAction, Ratio, Sides, SignedNanos, Site};
 
+pub(crate) use self::effect::Blocker;
 pub use self::effect::{Actor, Effect, NodeChange};
 use super::name::{DiskFault, FilterAction, Keep, Key, Keys, MessageKind, ReadKind, Release, Task};
 

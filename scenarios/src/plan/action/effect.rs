@@ -48,6 +48,25 @@ pub enum NodeChange {
     GiveUp,
 }
 
+/// A kind of fault that lasts until a later step ends it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Blocker {
+    Pause,
+    Partition,
+    Cut,
+    SlowLink,
+    Lossy,
+    Filter,
+    HeldTask,
+    DiskFault,
+    HungDisk,
+    Stop,
+}
+
+impl Blocker {
+    pub(crate) const COUNT: usize = Self::Stop as usize + 1;
+}
+
 impl Action {
     /// Whether the step is a fault, and not a command, a note or the end of a fault.
     pub fn is_fault(&self) -> bool {
@@ -59,21 +78,20 @@ impl Action {
         self.effect().actor == Actor::Simulator && !ends_fault && !is_harmless
     }
 
-    /// Whether the step can keep a process from working or from reaching another, until a later step ends that.
-    pub(crate) fn blocks_until_healed(&self) -> bool {
-        match self {
-            Self::Pause { lasting, .. }
-            | Self::Partition { lasting, .. }
-            | Self::Isolate { lasting, .. }
-            | Self::Clog { lasting, .. }
-            | Self::SlowLink { lasting, .. }
-            | Self::Lossy { lasting, .. }
-            | Self::Filter { lasting, count: None, .. }
-            | Self::DiskFault { lasting, count: None, .. }
-            | Self::HoldTask { lasting, .. }
-            | Self::HangDisk { lasting, .. } => lasting.is_none(),
-            _ => false,
-        }
+    /// How the step can keep a process from working or from reaching another, until a later step ends that.
+    pub(crate) fn blocker(&self) -> Option<Blocker> {
+        Some(match self {
+            Self::Pause { lasting: None, .. } => Blocker::Pause,
+            Self::Partition { lasting: None, .. } | Self::Isolate { lasting: None, .. } => Blocker::Partition,
+            Self::Clog { lasting: None, .. } => Blocker::Cut,
+            Self::SlowLink { lasting: None, .. } => Blocker::SlowLink,
+            Self::Lossy { lasting: None, .. } => Blocker::Lossy,
+            Self::Filter { lasting: None, count: None, .. } => Blocker::Filter,
+            Self::HoldTask { lasting: None, .. } => Blocker::HeldTask,
+            Self::DiskFault { lasting: None, count: None, .. } => Blocker::DiskFault,
+            Self::HangDisk { lasting: None, .. } => Blocker::HungDisk,
+            _ => return None,
+        })
     }
 
     /// Whether the run fails if the cluster does not do what the step expects.
