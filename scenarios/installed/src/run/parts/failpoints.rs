@@ -80,13 +80,14 @@ pub fn announces_injected_panic(core: &Core<'_>, host: usize, line: &str) -> boo
 
 /// Whether a line has the path of fail-rs's only source file: from a registry, from `cargo vendor`, or from git.
 fn names_source_of_fail_rs(line: &str) -> bool {
-    let is_version = |text: &str| text.split('.').all(|part| part.parse::<u32>().is_ok());
+    // A patched copy may have a suffix after the version.
+    let is_version = |text: &str| text.split(['.', '-']).take_while(|part| part.parse::<u32>().is_ok()).count() >= 3;
     line.match_indices("/src/lib.rs").any(|(end, _)| {
         let mut directories = line[..end].rsplit(|it: char| !it.is_alphanumeric() && !"-._".contains(it));
         match [(); 3].map(|()| directories.next().unwrap_or_default()) {
-            ["fail", "vendor", _] => true,
+            ["fail", parent, _] => parent.contains("vendor"),
             [_, repository, "checkouts"] => repository.starts_with("fail-rs-"),
-            [package, ..] => package.strip_prefix("fail-0.").is_some_and(is_version),
+            [package, ..] => package.strip_prefix("fail-").is_some_and(is_version),
         }
     })
 }
@@ -146,10 +147,11 @@ mod tests {
             ("/build/vendor/fail/src/lib.rs", true),
             ("vendor/fail/src/lib.rs", true),
             ("vendor/fail-0.4.0/src/lib.rs", true),
+            ("/build/rust-vendor/fail/src/lib.rs", true),
+            ("/build/fail-0.5.1-patched/src/lib.rs", true),
             ("/home/ann/fail-rs-demo/src/lib.rs", false),
             ("/home/ann/fail-0.1-demo/src/lib.rs", false),
             ("/home/ann/fail-0.5.1/server/src/lib.rs", false),
-            ("/build/my-vendor/fail/src/lib.rs", false),
             ("/build/vendor/failure/src/lib.rs", false),
             ("src/fail/src/lib.rs", false),
         ] {
