@@ -485,9 +485,11 @@ fn leaders() -> Vec<Case> {
             force_leader_entered(run);
             run.simulator(0, SimulatorEvent::Healed {}).wait_ms(11_000).committed(3, 7, 7);
         }),
-        violates("force-leader-commits", "commits-nothing", "the second loss takes no peer of the region", |run| {
+        violates("force-leader-commits", "commits-nothing", "the second loss takes only a learner", |run| {
             second_loss(run);
-            run.changed(3, &with_peers(&region(1, "", "", 1), 5, &[(11, 1), (13, 3)]), "conf-change", 6);
+            let mut demoted = (*with_peers(&region(1, "", "", 1), 5, &[(11, 1), (12, 2), (13, 3)])).clone();
+            demoted.peers[1].role = node::region::Role::Learner as i32;
+            run.changed(3, &demoted.into(), "conf-change", 6);
             force_leader_entered(run);
             run.simulator(0, SimulatorEvent::Healed {}).wait_ms(11_000).committed(3, 7, 6);
         }),

@@ -4,7 +4,7 @@
 //! a force leader must not step down because of the plan. A force leader commits the entries that all surviving voters
 //! have. So it must soon commit its own first entry, regardless of what learners do.
 //!
-//! If another store is lost during the recovery, a region with a peer there must commit only in the next recovery.
+//! If another store is lost during the recovery, a region with a voter there must commit only in the next recovery.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use failpoints::mark;
 use node::{
     fact::Fact,
     pd::fact,
-    region::{PeerId, Region, RegionId},
+    region::{Peer, PeerId, Region, RegionId, Role},
     store::fact::{raft, recovery, region},
 };
 use sorted_vector_map::SortedVectorMap;
@@ -40,7 +40,7 @@ pub const FORCE_LEADER_COMMITS: CheckSpec<Store> = CheckSpec {
     name: "force-leader-commits",
     family: "placement",
     class: Class::Liveness,
-    property: "A force leader commits an entry within 10 s, or six election timeouts, after all faults have ended.",
+    property: "A force leader commits an entry within 10 s after all faults have ended, or within six election timeouts if that is longer.",
     source: "tikv#18197",
     topics: &[
         Topic::Raft,
@@ -130,8 +130,9 @@ impl Check<Store> for ForceLeaderCommits {
             _ => {}
         }
         for store in context.cuts().later_losses() {
-            let has_peer_there = |region: &Arc<Region>| region.peers.iter().any(|peer| peer.store == *store);
-            self.waiting.retain(|leader, _| !self.regions.get(leader).is_some_and(has_peer_there));
+            let is_lost_voter = |peer: &Peer| peer.store == *store && peer.role() != Role::Learner;
+            let has_voter_there = |region: &Arc<Region>| region.peers.iter().any(is_lost_voter);
+            self.waiting.retain(|leader, _| !self.regions.get(leader).is_some_and(has_voter_there));
         }
         if self.waiting.is_empty() {
             return Ok(());
