@@ -60,20 +60,24 @@ pub fn find_patches(file: &[u8]) -> Vec<Change> {
     let symbol_names = elf::section(file, ".dynstr").map_or(&[][..], |section| section.bytes);
     let is_hotspot = memmem::find(symbol_names, b"\0gHotSpotVMStructs\0").is_some();
 
+    let regions = elf::code_regions(file);
+    let mut candidates = Vec::new();
+    for code in &regions {
+        let positions = memmem::find_iter(code.bytes, CPUID);
+        candidates.extend(positions.map(|position| (code.address.saturating_add(position), code, position)));
+    }
+    candidates.sort_by_key(|(address, ..)| *address);
+    let addresses: Vec<usize> = candidates.iter().map(|(address, ..)| *address).collect();
+
     let mut patches = Vec::new();
-    // The function table is read only if there is a candidate.
-    let mut functions = None;
-    for code in elf::code_regions(file) {
-        for position in memmem::find_iter(code.bytes, CPUID) {
-            let functions = functions.get_or_insert_with(|| elf::function_ranges(file));
-            let needs_patch = match classify(&code, position, functions) {
-                Occurrence::Instruction => true,
-                Occurrence::Constant => is_hotspot,
-                Occurrence::Unrelated => false,
-            };
-            if needs_patch {
-                patches.push(((code.offset + position) as u32, INT_OPCODE));
-            }
+    for ((_, code, position), nearest) in candidates.into_iter().zip(elf::nearest_functions(file, &addresses)) {
+        let needs_patch = match classify(code, position, nearest) {
+            Occurrence::Instruction => true,
+            Occurrence::Constant => is_hotspot,
+            Occurrence::Unrelated => false,
+        };
+        if needs_patch {
+            patches.push(((code.offset + position) as u32, INT_OPCODE));
         }
     }
 
@@ -181,13 +185,11 @@ fn find_constant_loads(file: &[u8]) -> Vec<ConstantLoad> {
     memmem::find_iter(text.bytes, MOVZX_OPCODE).filter_map(load_at).collect()
 }
 
-/// Decides whether the bytes of `cpuid` at `position` in `code` really are that instruction. `functions` are the sorted
-/// address ranges of the functions that `.eh_frame` describes.
-fn classify(code: &Region<'_>, position: usize, functions: &[Range<usize>]) -> Occurrence {
-    let address = code.address.wrapping_add(position);
-    let started = &functions[..functions.partition_point(|function| function.start <= address)];
-    let nearest = started.last().filter(|function| function.start >= code.address);
-    match nearest {
+/// Decides whether the bytes of `cpuid` at `position` in `code` really are that instruction. `nearest` is the last
+/// function in `.eh_frame` that starts at or before them.
+fn classify(code: &Region<'_>, position: usize, nearest: Option<Range<usize>>) -> Occurrence {
+    let address = code.address.saturating_add(position);
+    match nearest.filter(|function| function.start >= code.address) {
         Some(function) if address < function.end => {
             classify_in_function(code.bytes, function.start - code.address, position)
         }
@@ -314,6 +316,20 @@ mod tests {
             text[128..130].copy_from_slice(CPUID);
             assert_eq!(classify_heuristically(&text, 0, 128), Occurrence::Unrelated);
         }
+    }
+
+    #[test]
+    fn the_nearest_function_is_the_last_one_that_starts_at_or_before_an_address() {
+        let file = std::fs::read("/lib64/ld-linux-x86-64.so.2").expect("the C library has a loader");
+        let functions = elf::function_ranges(&file);
+        assert!(functions.len() > 100);
+        let around = |function: &Range<usize>| [function.start - 1, function.start, function.start + 1, function.end];
+        let mut addresses: Vec<usize> = functions.iter().step_by(7).flat_map(around).chain([0, usize::MAX]).collect();
+        addresses.sort_unstable();
+        let expected = |address: &usize| {
+            functions.iter().filter(|function| function.start <= *address).max_by_key(|it| it.start).cloned()
+        };
+        assert_eq!(elf::nearest_functions(&file, &addresses), addresses.iter().map(expected).collect::<Vec<_>>());
     }
 
     #[test]

@@ -141,7 +141,30 @@ pub fn dynamic_symbol_address(file: &[u8], symbol_names: &[u8], name: &[u8]) -> 
     ST_VALUE.read(symbol)
 }
 
-/// Returns the address ranges of the functions that have unwind information in `.eh_frame`, sorted by their start.
+/// Returns the last function that starts at or before each of the sorted `addresses`, if there is one.
+///
+/// Each run scans its programs again, and sorting all their functions would take most of that time.
+pub fn nearest_functions(file: &[u8], addresses: &[usize]) -> Vec<Option<Range<usize>>> {
+    let mut nearest: Vec<Option<Range<usize>>> = vec![None; addresses.len()];
+    if addresses.is_empty() {
+        return nearest;
+    }
+    for function in function_ranges(file) {
+        if let Some(slot) = nearest.get_mut(addresses.partition_point(|address| *address < function.start))
+            && slot.as_ref().is_none_or(|known| known.start <= function.start)
+        {
+            *slot = Some(function);
+        }
+    }
+    for next in 1..nearest.len() {
+        if nearest[next].is_none() {
+            nearest[next] = nearest[next - 1].clone();
+        }
+    }
+    nearest
+}
+
+/// Returns the address ranges of the functions that have unwind information in `.eh_frame`, in no particular order.
 ///
 /// It assumes the usual pointer encoding: a signed 32-bit distance from the field itself.
 pub fn function_ranges(file: &[u8]) -> Vec<Range<usize>> {
@@ -163,7 +186,6 @@ pub fn function_ranges(file: &[u8]) -> Vec<Range<usize>> {
         // The length does not include its own four bytes.
         entry += 4 + length;
     }
-    functions.sort_unstable_by_key(|function| function.start);
     functions
 }
 
