@@ -96,7 +96,7 @@ enum Command {
         #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "@{upstream}")]
         #[arg(conflicts_with_all = ["slow", "night"])]
         changed: Option<String>,
-        /// Skips the extra builds and the costly guides whose own sources are as in the last release
+        /// Skips the extra builds and the costly guides whose own sources are as in the commit in ci/last-full-check
         #[arg(long)]
         skip_unchanged: bool,
         /// Runs only these steps, and the builds that they need
@@ -135,7 +135,7 @@ fn main() -> anyhow::Result<ExitCode> {
             true
         }
         Command::Check { slow, night, changed, skip_unchanged, only, mut except, .. } => {
-            let unchanged = if skip_unchanged { Unchanged::since_release(root) } else { Unchanged::default() };
+            let unchanged = if skip_unchanged { Unchanged::since_full_check(root) } else { Unchanged::default() };
             except.extend(&unchanged.steps);
             let (tiers, affected) = match &changed {
                 Some(base) => (&[Tier::Quick, Tier::Slow][..], Affected::since(root, base)?),

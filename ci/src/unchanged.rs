@@ -1,19 +1,21 @@
-//! Finds the extra builds and the costly guides whose sources are as in the last release, for `--skip-unchanged`.
+//! Finds the extra builds and the costly guides that have passed with their present sources, for `--skip-unchanged`.
 //!
-//! CI does not know which commit it checked last, so it compares with the release. The rules name only a check's own
-//! sources. A change elsewhere can still break the check, so the nightly workflow skips nothing.
+//! CI does not know which commit it checked last, so it compares with the one in [`FULL_CHECK`]. The rules name only a
+//! check's own sources. A change elsewhere can still break the check, so the nightly workflow skips nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use toml::{Table, Value};
 
 use crate::changed::git;
 use crate::step::Name;
 use crate::suite::Test;
-use crate::version;
+
+/// The file with the hash of a commit that passed `SKIP_NOTHING=1 .ci/run`. That script writes it.
+const FULL_CHECK: &str = "ci/last-full-check";
 
 /// Steps with a build of their own, and the pathspecs of their sources.
 const BUILDS: [(&[Name], &[&str]); 4] = [
@@ -51,9 +53,6 @@ const BUILD_SETTINGS: [&str; 7] = [
     "ci/src/step/builds.rs",
 ];
 
-/// Every release changes these lines, and the step `version` checks them.
-const RELEASE_LINES: &str = "^const RELEASES?:";
-
 /// The tests of [`GUIDE_RUNNER`] that take over ten CPU seconds, and their pages. The other guides always run, and so
 /// does the README.
 const GUIDES: &[(&str, &[&str])] = &[
@@ -63,6 +62,7 @@ const GUIDES: &[(&str, &[&str])] = &[
     ("the_guide_for_campaigns_prints_what_it_shows", &["docs/campaigns.md"]),
     ("the_guide_for_clusters_prints_what_it_shows", &["docs/clusters.md", "docs/known-failures.md"]),
     ("the_guide_for_compose_files_prints_what_it_shows", &["docs/compose.md"]),
+    ("the_guide_for_functions_prints_what_it_shows", &["docs/functions.md"]),
     ("the_guide_for_operations_prints_what_it_shows", &["docs/operator.md"]),
     ("the_guide_for_states_prints_what_it_shows", &["docs/state.md"]),
     ("the_guide_for_the_store_prints_what_it_shows", &["docs/store.md"]),
@@ -80,19 +80,19 @@ pub struct Unchanged {
 }
 
 impl Unchanged {
-    /// Compares the working tree with the last release, and prints the result. If that fails, nothing is unchanged.
-    pub fn since_release(root: &Path) -> Self {
-        let compare = |release: String| anyhow::Ok((Self::since(root, &release)?, release));
-        match version::last_release(root).and_then(compare) {
-            Ok((unchanged, release)) => {
+    /// Compares the working tree with the last full check, and prints the result. If that fails, nothing is unchanged.
+    pub fn since_full_check(root: &Path) -> Self {
+        let compare = |text: String| anyhow::Ok((Self::since(root, text.trim())?, text.trim().to_owned()));
+        match fs::read_to_string(root.join(FULL_CHECK)).context("read it").and_then(compare) {
+            Ok((unchanged, commit)) => {
                 let steps = unchanged.steps.iter().map(|step| format!("step {step}"));
                 for name in steps.chain(unchanged.guides.iter().map(|guide| format!("test guides::{guide}"))) {
-                    println!("skipped, because its sources are unchanged since {release}: {name}");
+                    println!("skipped, because its sources are unchanged since {commit}: {name}");
                 }
                 unchanged
             }
             Err(error) => {
-                println!("skipping nothing, because the comparison with the last release failed: {error:#}");
+                println!("skipping nothing, because the comparison with {FULL_CHECK} failed: {error:#}");
                 Self::default()
             }
         }
@@ -102,15 +102,17 @@ impl Unchanged {
         test.name.strip_prefix("guides::").is_some_and(|name| self.guides.contains(&name))
     }
 
-    fn since(root: &Path, release: &str) -> anyhow::Result<Self> {
+    fn since(root: &Path, commit: &str) -> anyhow::Result<Self> {
+        // A name such as `HEAD` would skip everything for ever.
+        ensure!(commit.len() == 40 && commit.bytes().all(|byte| byte.is_ascii_hexdigit()), "it has no commit hash");
         let is_same = |paths: &[&str]| {
-            let diff = ["diff", "--no-ext-diff", "--no-color", "--unified=0", "-I", RELEASE_LINES, release, "--"];
+            let diff = ["diff", "--no-ext-diff", "--no-color", "--name-only", commit, "--"];
             let new_files = git(root, &[&["ls-files", "--others", "--exclude-standard", "--"], paths].concat())?;
             anyhow::Ok(new_files.is_empty() && git(root, &[&diff, paths].concat())?.is_empty())
         };
         let versions = |path: &str| {
             let now = fs::read_to_string(root.join(path)).with_context(|| format!("read {path}"))?;
-            anyhow::Ok([git(root, &["show", &format!("{release}:{path}")])?, now])
+            anyhow::Ok([git(root, &["show", &format!("{commit}:{path}")])?, now])
         };
         let tables = |path| versions(path).map(|texts| texts.map(|text| text.parse::<Table>()));
         let ([old_manifest, manifest], [old_lock, lock]) = (tables("Cargo.toml")?, tables("Cargo.lock")?);
@@ -179,7 +181,7 @@ mod tests {
     const LOCK: &str = "[[package]]\nname = 'raft'\nversion = '1.0.0'\nsource = 'registry'\n";
     const PAGE: &str = "Prose.\n\nSave this as `a`:\n\n```sh\ntrue\n```\n\nRun it:\n\n```console\n$ sh a\n```\n";
 
-    /// Commits a small repository as a release, writes one file, and returns what is unchanged.
+    /// Commits a small repository that has passed all checks, writes one file, and returns what is unchanged.
     fn after_writing(path: &str, text: &str) -> Unchanged {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let root = directory.path();
@@ -189,24 +191,22 @@ mod tests {
         };
         write("Cargo.toml", MANIFEST);
         write("Cargo.lock", LOCK);
-        write("node/src/main.rs", "const RELEASE: &str = \"1\";\n");
+        write("node/src/main.rs", "fn main() {}\n");
         write(GUIDES[0].1[0], PAGE);
-        let commit = "-c user.name=a -c user.email=a@example.org -c commit.gpgsign=false commit --message=release";
+        let commit = "-c user.name=a -c user.email=a@example.org -c commit.gpgsign=false commit --message=checked";
         for line in ["init", "add .", commit] {
             git(root, &line.split(' ').collect::<Vec<_>>()).expect("git works");
         }
-        let release = git(root, &["rev-parse", "HEAD"]).expect("git works");
-        write("CHANGELOG.md", &format!("## 2.0 (unreleased)\n## 1.0 (commit {})\n", release.trim()));
+        write(FULL_CHECK, &git(root, &["rev-parse", "HEAD"]).expect("git works"));
         write(path, text);
-        Unchanged::since_release(root)
+        Unchanged::since_full_check(root)
     }
 
     #[test]
     fn a_build_is_skipped_only_if_its_sources_and_its_settings_are_unchanged() {
         for (path, text, is_skipped) in [
             ("sim/shim/src/lib.rs", "new".to_owned(), true),
-            ("node/src/main.rs", "const RELEASE: &str = \"2\";\n".to_owned(), true),
-            ("node/src/main.rs", "const RELEASE: &str = \"2\";\nfn main() {}\n".to_owned(), false),
+            ("node/src/main.rs", "changed".to_owned(), false),
             ("node/src/new.rs", "new".to_owned(), false),
             (".cargo/config.toml", "new".to_owned(), false),
             ("Cargo.toml", MANIFEST.replace("raft", "other = '1'\nraft"), true),
@@ -236,8 +236,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_skipped_if_the_clone_lacks_the_release() {
-        assert_eq!(after_writing("CHANGELOG.md", "## 1.0 (commit 0123456789)\n"), Unchanged::default());
+    fn nothing_is_skipped_if_the_clone_lacks_the_commit() {
+        for text in ["0123456789".repeat(4).as_str(), "HEAD", ""] {
+            assert_eq!(after_writing(FULL_CHECK, text), Unchanged::default(), "{text}");
+        }
     }
 
     #[test]

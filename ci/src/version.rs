@@ -5,8 +5,6 @@
 
 use std::path::Path;
 
-use anyhow::Context;
-
 use crate::finding::Finding;
 use crate::tokens::{Kind, tokens};
 use crate::workspace::File;
@@ -34,13 +32,6 @@ struct Section<'a> {
 pub fn check(root: &Path) -> anyhow::Result<Vec<Finding>> {
     let [changelog, workspace, interface, package, harness, node] = FILES.map(|path| File::read(root, path.to_owned()));
     Ok(compare(&[changelog?, workspace?, interface?, package?, harness?, node?]))
-}
-
-/// Returns the commit of the newest release in the changelog.
-pub fn last_release(root: &Path) -> anyhow::Result<String> {
-    let changelog = File::read(root, FILES[0].to_owned())?;
-    let commit = changelog.text.lines().find_map(|line| section(line)?.commit);
-    commit.map(str::to_owned).context("the changelog names no commit")
 }
 
 fn compare([changelog, workspace, interface, package, harness, node]: &[File; 6]) -> Vec<Finding> {
