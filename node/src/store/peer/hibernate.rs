@@ -92,7 +92,6 @@ impl Peer {
             && self.reads.is_idle()
             && self.applying.is_none()
             && self.generating.is_none()
-            && !self.measuring
             && !self.is_removed_voter()
             && self.closing.is_none()
             && !self.recovery.is_under_way()
