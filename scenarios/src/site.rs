@@ -19,6 +19,8 @@ failpoints::sites! {
         FORCE_LEADER_IS_CUT_OFF: Mark = "force-leader-is-cut-off";
         /// A region took no writes while a filter or a held task affected a peer, and has removed that peer since.
         HELD_PEER_WAS_REMOVED: Mark = "held-peer-was-removed";
+        /// A region removes a voter so late that an unsafe recovery finishes without knowing that it has no majority.
+        MAJORITY_LOST_AFTER_THE_REPORTS: Mark = "majority-lost-after-the-reports";
         /// Only lost stores knew a replica of a region.
         REPLICA_IS_FORGOTTEN: Mark = "replica-is-forgotten";
         /// The placement driver has died before it reported the record of a store.

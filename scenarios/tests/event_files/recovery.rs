@@ -381,12 +381,35 @@ fn failed_peers_removed(run: &mut RunBuilder) {
     run.changed(3, &with_peers(&region(1, "", "", 1), 4, &[(13, 3)]), "conf-change", 8);
 }
 
+/// Store 1 is lost, and region 1 removes its peer on store 2. Returns the region after that.
+fn removes_a_voter_after_its_report(run: &mut RunBuilder) -> Arc<Region> {
+    two_writes(run);
+    stores_lost(run, &[1]);
+    let without = with_peers(&region(1, "", "", 1), 5, &[(11, 1), (13, 3)]);
+    run.fact(3, Fact::Reported { store: 3, step: 1, peers: 1 }).changed(3, &without, "conf-change", 8);
+    without
+}
+
 fn finished() -> Vec<Case> {
     let check = "finished-means-covered";
     let alone = |start: &str, end: &str| -> Arc<Region> { with_peers(&region(1, start, end, 1), 4, &[(13, 3)]) };
     vec![
         violates(check, "no-majority", "the failed voters were not demoted", |run| {
             recovers(run);
+            recovery_finishes(run);
+        }),
+        passes(check, "a region removes a voter after its report", |run| {
+            removes_a_voter_after_its_report(run);
+            recovery_finishes(run);
+        }),
+        violates(check, "no-majority", "a later report shows the removal", |run| {
+            removes_a_voter_after_its_report(run);
+            run.fact(3, Fact::Reported { store: 3, step: 2, peers: 1 });
+            recovery_finishes(run);
+        }),
+        violates(check, "no-majority", "a heartbeat shows the removal", |run| {
+            let region = removes_a_voter_after_its_report(run);
+            run.fact(0, Placement::RegionKnown { region, leader: 13, term: 6 });
             recovery_finishes(run);
         }),
         violates(check, "hole", "no region has the last keys", move |run| {

@@ -4,20 +4,29 @@
 //! surviving stores must cover the key space. Each must have a majority of its voters on surviving
 //! stores. At the end of the run, no region that had a force leader in the last recovery may have a
 //! peer on a failed store. If the cluster has converged, this holds for all regions.
+//!
+//! A region that removes a voter after the reports of its stores can lose its majority before the placement driver
+//! hears of it. That is the same as a removal right after the recovery, and the operator has to recover again.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
+use failpoints::mark;
 use node::{
     fact::Fact,
     pd::fact,
-    region::{RegionId, has_majority},
-    store::fact::recovery,
+    region::{Region, RegionId, has_majority},
+    store::fact::{recovery, region},
 };
-use sorted_vector_map::SortedVectorSet;
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use harness::verdict::Class;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
-use crate::event::{Body, Event, SimulatorEvent, Topic};
+use crate::{
+    event::{Body, Event, NodeId, SimulatorEvent, Topic},
+    site::check as site,
+};
 
 pub const FINISHED_MEANS_COVERED: CheckSpec<Store> = CheckSpec {
     name: "finished-means-covered",
@@ -25,7 +34,7 @@ pub const FINISHED_MEANS_COVERED: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "An unsafe recovery leaves every key in a region that can elect a leader, and no peer on a failed store.",
     source: "pd#6859; tikv#18440, tikv#18458",
-    topics: &[Topic::Placement, Topic::Recovery, Topic::Plan],
+    topics: &[Topic::Placement, Topic::Recovery, Topic::Region, Topic::Plan],
     make: || Box::new(Finished::default()),
 };
 
@@ -35,10 +44,24 @@ struct Finished {
     finished: bool,
     /// The regions that had a force leader in the last recovery.
     led: SortedVectorSet<RegionId>,
+    /// The regions that have changed on each store since its last report.
+    unreported: SortedVectorMap<(NodeId, RegionId), Arc<Region>>,
+    /// The newest members of each region that a report or a heartbeat has told the placement driver.
+    told: SortedVectorMap<RegionId, Arc<Region>>,
     judged: u64,
 }
 
-fn judge_coverage(context: &CheckContext) -> Judged {
+impl Finished {
+    fn tell(&mut self, region: &Arc<Region>) {
+        let told = self.told.entry(region.id).or_insert_with(|| region.clone());
+        if told.epoch.conf_ver < region.epoch.conf_ver {
+            *told = region.clone();
+        }
+    }
+}
+
+fn judge_coverage(told: &SortedVectorMap<RegionId, Arc<Region>>, context: &CheckContext) -> Judged {
+    let can_elect = |region: &Region| has_majority(region, |peer| context.cuts().is_failed_store(peer.store), false);
     let mut reached = Some(Bytes::new());
     let hole = |from: &Bytes| {
         Violation::new(
@@ -51,9 +74,13 @@ fn judge_coverage(context: &CheckContext) -> Judged {
         if region.start > *from {
             return Err(hole(from));
         }
-        if !has_majority(&region, |peer| context.cuts().is_failed_store(peer.store), false) {
-            let detail = format!("the recovery has finished, but a region cannot elect a leader: {region}");
-            return Err(Violation::new("no-majority", detail));
+        if !can_elect(&region) {
+            if !told.get(&region.id).is_some_and(|told| told.epoch.conf_ver < region.epoch.conf_ver && can_elect(told))
+            {
+                let detail = format!("the recovery has finished, but a region cannot elect a leader: {region}");
+                return Err(Violation::new("no-majority", detail));
+            }
+            mark!(context.marks(), site::MAJORITY_LOST_AFTER_THE_REPORTS);
         }
         reached = (!region.end.is_empty()).then(|| region.end.clone());
     }
@@ -79,6 +106,24 @@ impl Check<Store> for Finished {
                 self.led.clear();
                 Ok(())
             }
+            Body::Node(Fact::Region(region::Fact::Changed { region, .. })) if region.is_initialized() => {
+                self.unreported.insert((event.node, region.id), region.clone());
+                Ok(())
+            }
+            Body::Node(Fact::Recovery(recovery::Fact::Reported { .. })) => {
+                for ((node, id), region) in std::mem::take(&mut self.unreported) {
+                    if node == event.node {
+                        self.tell(&region);
+                    } else {
+                        self.unreported.insert((node, id), region);
+                    }
+                }
+                Ok(())
+            }
+            Body::Node(Fact::Placement(fact::Fact::RegionKnown { region, .. })) => {
+                self.tell(region);
+                Ok(())
+            }
             Body::Node(Fact::Recovery(recovery::Fact::ForceLeaderEntered { region, .. })) => {
                 self.led.insert(*region);
                 Ok(())
@@ -89,7 +134,7 @@ impl Check<Store> for Finished {
                     return Ok(());
                 }
                 self.judged += 1;
-                judge_coverage(context)
+                judge_coverage(&self.told, context)
             }
             // `recovery-ends` judges a recovery that did not finish.
             Body::Simulator(SimulatorEvent::ConvergeEnded { reasons }) if self.finished => {
