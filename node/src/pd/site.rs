@@ -66,6 +66,8 @@ failpoints::sites! {
         /// An unsafe recovery finds a gap that a split may fill, because a peer still has to apply
         /// its log.
         GAP_WAITS_FOR_A_SPLIT: Mark = "gap-waits-for-a-split";
+        /// No surviving peer of a region has applied a split, but another store reports one of its children.
+        ONLY_A_CHILD_SHOWS_A_SPLIT: Mark = "only-a-child-shows-a-split";
         /// An unsafe recovery cannot plan a stage, and collects the reports again before it gives up.
         RECOVERY_LOOKS_AGAIN: Mark = "recovery-looks-again";
         /// A region loses its majority after its stores have reported to an unsafe recovery.

@@ -192,7 +192,9 @@ pub(super) fn empty_regions(
         regions.push((store, Region { id: 0, start, end, epoch, peers: Vec::new() }));
     }
     let covering: Vec<ReportedPeer<'_>> = regions.iter().flat_map(|(_, region)| survey.overlapping(region)).collect();
-    let moves_on = |peer: &ReportedPeer<'_>| survey.will_catch_up(peer) || survey.is_pending_merge_source(peer);
+    let moves_on = |peer: &ReportedPeer<'_>| {
+        survey.will_catch_up(peer) || survey.is_pending_merge_source(peer) || survey.may_apply_a_split(peer)
+    };
     if let Some(other) = covering.iter().find(|peer| !moves_on(peer)) {
         return Err(Error::Overlap { region: other.region().id, store: other.store });
     }

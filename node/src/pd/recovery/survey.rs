@@ -308,6 +308,17 @@ impl<'a> Survey<'a> {
         known.filter(|reported| reported.region().overlaps(region)).copied()
     }
 
+    /// Whether a newer region has replaced that of the peer, which can still elect a leader and apply more entries.
+    /// They may contain the split from which the newer region came.
+    pub(super) fn may_apply_a_split(&self, peer: &ReportedPeer<'_>) -> bool {
+        let region = peer.region();
+        let is_replaced = self.newest.iter().all(|newest| newest.region().id != region.id);
+        let has_entries = self.peers[&region.id].iter().any(|other| other.report.last_index > peer.report.applied);
+        let may_split = is_replaced && has_entries && self.can_elect(region, false);
+        mark!(self.points, site::ONLY_A_CHILD_SHOWS_A_SPLIT, may_split);
+        may_split
+    }
+
     /// Whether the peer lags behind the range of its region and will catch up: it is a member, and
     /// the region can elect a leader.
     pub(super) fn will_catch_up(&self, peer: &ReportedPeer<'_>) -> bool {
