@@ -31,7 +31,8 @@ enum NewPeer {
     None,
     Learner,
     VoterOn(StoreId),
-    /// A voter that replaces another one. Its store may be one that has not registered yet.
+    /// A voter that replaces another one. Its store may be one that has not registered yet, if the other voters are a
+    /// majority.
     ReplacementOn(StoreId),
 }
 
@@ -217,7 +218,10 @@ impl Inner {
         if let NewPeer::VoterOn(store) | NewPeer::ReplacementOn(store) = new_peer {
             let is_welcome = match self.pd.get_store(store).await {
                 Ok(record) => record.state() == StoreState::Up,
-                Err(error) if error.reason() == Some(Reason::StoreNotFound) => new_peer != NewPeer::VoterOn(store),
+                Err(error) if error.reason() == Some(Reason::StoreNotFound) => {
+                    let voters = cached.region.peers.iter().filter(|peer| peer.role() != Role::Learner).count();
+                    new_peer == NewPeer::ReplacementOn(store) && voters >= 3
+                }
                 Err(error) => return Err(error),
             };
             if !is_welcome {
