@@ -78,6 +78,11 @@ fn elections() -> Vec<Case> {
             run.bootstrapped().log_file(1, LOG).log_file(2, LOG);
             run.acknowledged(1, 6, 9).acknowledged(2, 6, 9).acknowledged(2, 7, 10).committed(1, 7, 9);
         }),
+        passes("commit-has-majority", "a paused leader counts an acknowledgement two terms later", |run| {
+            run.bootstrapped().log_file(1, LOG).log_file(2, LOG);
+            run.acknowledged(2, 6, 9).acknowledged(2, 7, 10).acknowledged(2, 8, 11);
+            run.acknowledged(1, 6, 9).committed(1, 8, 9);
+        }),
         violates("state-machine-safety", "entries-differ", "two peers apply different commands", |run| {
             run.applied(1, 6, 6, put(1, "a", 10, Some("x"))).applied(2, 6, 6, put(1, "a", 11, Some("y")));
         }),

@@ -33,9 +33,9 @@ pub const COMMIT_HAS_MAJORITY: CheckSpec<Store> = CheckSpec {
 
 #[derive(Default)]
 struct CommitHasMajority {
-    /// The last two terms in which each peer acknowledged entries, the later one first, with the highest
-    /// index in each.
-    acknowledged: SortedVectorMap<(RegionId, PeerId), [(u64, u64); 2]>,
+    /// The terms in which each peer acknowledged entries, in order, with the highest index in each. A leader that was
+    /// paused may count an acknowledgement many terms later, so a term stays until its entries are committed.
+    acknowledged: SortedVectorMap<(RegionId, PeerId), Vec<(u64, u64)>>,
     /// The highest commit index that a peer of the region knows.
     committed: SortedVectorMap<RegionId, u64>,
     /// The region as each process last knew it, and before that.
@@ -47,11 +47,15 @@ impl Check<Store> for CommitHasMajority {
     fn on(&mut self, event: &Event, context: &CheckContext) -> Judged {
         match &event.body {
             Body::Node(Fact::Raft(raft::Fact::Acknowledged { region, peer, term, index })) => {
-                let [last, before] = self.acknowledged.entry((*region, *peer)).or_default();
-                if *term > last.0 {
-                    (*last, *before) = ((*term, *index), *last);
-                } else if *term == last.0 {
-                    last.1 = last.1.max(*index);
+                let terms = self.acknowledged.entry((*region, *peer)).or_default();
+                match terms.last_mut() {
+                    Some((last, up_to)) if last == term => *up_to = (*up_to).max(*index),
+                    Some((last, _)) if *last > *term => {}
+                    _ => {
+                        let committed = self.committed.get(region).copied().unwrap_or(0);
+                        terms.retain(|(_, up_to)| *up_to > committed);
+                        terms.push((*term, *index));
+                    }
                 }
                 Ok(())
             }
