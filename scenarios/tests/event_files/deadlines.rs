@@ -1,5 +1,7 @@
 //! Checker test cases for deadlines: work that finishes in time, finishes late, or is blocked by a fault.
 
+use std::sync::Arc;
+
 use node::{
     cache::fact as cache,
     engine::fact as engine,
@@ -122,6 +124,26 @@ pub fn cases() -> Vec<Case> {
         debt(run, 0, 0);
         wait(run, 90);
     });
+    // The leader is gone right after it has promoted peer 13. The others may not know that the change is committed.
+    let promoted = pair("work-ends-in-time", "overdue/election", |run, is_wrong| {
+        let with_role = |role: Role, conf_ver| {
+            let mut changed = (*region(1, "", "", 1)).clone();
+            (changed.peers[2].role, changed.epoch.conf_ver) = (role as i32, conf_ver);
+            Arc::new(changed)
+        };
+        cluster(run);
+        (1..=3).for_each(|node| _ = run.changed(node, &with_role(Role::Learner, 10), "conf-change", 5));
+        run.changed(1, &with_role(Role::Voter, 11), "conf-change", 5);
+        if is_wrong {
+            run.changed(2, &with_role(Role::Voter, 11), "conf-change", 5);
+        }
+        run.simulator(1, SimulatorEvent::FaultInjected { kind: "lasts: isolate".into() });
+        // Other work shows that the checker runs.
+        debt(run, 4, 0);
+        wait(run, 1);
+        debt(run, 0, 0);
+        wait(run, 90);
+    });
     let pending = pair("work-ends-in-time", "overdue/load or eviction of the cache", |run, is_wrong| {
         cached(cluster(run), ("none", "pending"));
         if is_wrong {
@@ -151,7 +173,7 @@ pub fn cases() -> Vec<Case> {
         let cause = scenarios::event::Exit::Exited("asked to stop and did not in time".into());
         run.simulator(1, SimulatorEvent::ProcessExited { cause });
     });
-    late.chain(faults).chain([asleep, pending, wiped, stops]).flatten().collect()
+    late.chain(faults).chain([asleep, promoted, pending, wiped, stops]).flatten().collect()
 }
 
 /// Three stores serve region 1, and the first one leads it.

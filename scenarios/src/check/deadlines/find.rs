@@ -1,6 +1,6 @@
 //! Finds the unfinished jobs of each kind of work in the deadline table.
 
-use node::region::{Region, RegionId, Role, StoreId};
+use node::region::{Peer, Region, RegionId, Role, StoreId, has_majority};
 
 use super::{Job, view::View};
 use crate::{
@@ -76,9 +76,26 @@ pub(super) fn elections(view: &View<'_>) -> Vec<Job> {
         let is_asleep =
             seen.filter_map(replica).all(|it| it.hibernates) && (has_unseen_leader || nodes().any(leads_and_works));
         let node = nodes().find(|node| view.is_healthy(*node))?;
-        (view.leader(region).is_none() && !nodes().any(is_idle_leader) && !is_asleep).then(|| job(node, region.id, 0))
+        let lacks_leader = view.leader(region).is_none() && !nodes().any(is_idle_leader) && !is_asleep;
+        (lacks_leader && has_candidate(view, region)).then(|| job(node, region.id, 0))
     };
     view.regions.values().filter_map(|region| needs_election(region)).collect()
+}
+
+/// Whether a healthy voter with the longest log sees a healthy majority. A leader may be cut off right after it has
+/// committed a membership change. The others then count their votes by the earlier membership.
+fn has_candidate(view: &View<'_>, region: &Region) -> bool {
+    let healthy_node = |peer: &Peer| view.node_of(peer).filter(|node| view.is_healthy(*node));
+    let is_voter = |peer: &Peer| peer.role() != Role::Learner;
+    let voters = || region.peers.iter().filter(|it| is_voter(it)).filter_map(|it| Some((it.id, healthy_node(it)?)));
+    let length = |node| log(view, node, region.id).appended;
+    let longest = voters().map(|(_, node)| length(node)).max();
+    voters().filter(|(_, node)| Some(length(*node)) == longest).any(|(id, node)| {
+        let known = view.context.processes().replica(node, region.id).and_then(|replica| replica.region.as_ref());
+        known.is_none_or(|known| {
+            known.peer(id).is_some_and(is_voter) && has_majority(known, |peer| healthy_node(peer).is_none(), false)
+        })
+    })
 }
 
 pub(super) fn commands(view: &View<'_>) -> Vec<Job> {
