@@ -11,7 +11,7 @@ use scenarios::event::{OpOutcome, SimulatorEvent};
 
 use super::{
     Case, passes,
-    run_builder::{RunBuilder, put, region, seen, split, with_peers},
+    run_builder::{RunBuilder, part, put, region, seen, split, with_peers},
     violates,
 };
 
@@ -210,6 +210,21 @@ fn lost_parents() -> Vec<Case> {
         violates(check, "acknowledged-before-applied", "the child does not apply a new write", |run| {
             only_the_child_survives(run, "a");
             run.put("a", 11, "y");
+        }),
+        passes("atomic-batches", "one key of a batch is lost with the parent", |run| {
+            run.invoke_write(9, &[("a", Some("x"), None), ("z", Some("x"), None)]);
+            only_the_child_survives(run, "b");
+            run.scan(vec![part("", "", vec![seen("a", 9, Some("x")), seen("b", 10, Some("x"))])]);
+        }),
+        violates("atomic-batches", "batch-torn", "the child loses one key of a batch", |run| {
+            run.invoke_write(9, &[("a", Some("x"), None), ("c", Some("x"), None)]);
+            only_the_child_survives(run, "b");
+            run.scan(vec![part("", "", vec![seen("a", 9, Some("x")), seen("b", 10, Some("x"))])]);
+        }),
+        violates("atomic-batches", "batch-torn", "a batch after the recovery is torn in the lost range", |run| {
+            only_the_child_survives(run, "b");
+            run.invoke_write(11, &[("y", Some("x"), None), ("z", Some("x"), None)]);
+            run.scan(vec![part("m", "", vec![seen("y", 11, Some("x"))])]);
         }),
         passes("linearizable", "a write is lost with the parent", |run| {
             only_the_child_survives(run, "z");

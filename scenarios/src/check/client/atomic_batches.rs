@@ -3,7 +3,11 @@
 //! A scan reads each region at one moment and reports each region as one part. If a part shows one
 //! write of a batch, it must show the same or a newer version of every other key of the batch in
 //! its range. A key may be missing if the batch deleted it, or if a newer deletion may have taken
-//! effect.
+//! effect. An unsafe recovery may lose the keys of a batch that a split has put into another region.
+
+use std::sync::Arc;
+
+use node::region::Region;
 
 use harness::verdict::Class;
 
@@ -16,11 +20,14 @@ pub const ATOMIC_BATCHES: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "A scan of a region sees either all writes of a batch or none.",
     source: "isolation of single-region batches",
-    topics: &[Topic::Client],
-    make: || Box::new(AtomicBatches { judged: 0 }),
+    topics: &[Topic::Client, Topic::Region, Topic::Recovery],
+    make: || Box::new(AtomicBatches::default()),
 };
 
+#[derive(Default)]
 struct AtomicBatches {
+    /// The ranges whose data a recovery has lost, each with the number of that event.
+    lost: Vec<(Arc<Region>, u64)>,
     judged: u64,
 }
 
@@ -35,7 +42,8 @@ impl AtomicBatches {
                 Some(found) => found >= timestamp,
                 None => edit.value.is_none() || context.client_ops().may_be_deleted(&edit.key, timestamp + 1..),
             };
-            if !is_legal {
+            let is_lost = || self.lost.iter().any(|(range, seq)| batch.stamped < *seq && range.contains(&edit.key));
+            if !is_legal && !is_lost() {
                 let found = found.map_or_else(|| "is missing".to_owned(), |found| format!("has timestamp {found}"));
                 let detail = format!(
                     "a scan of region {} sees the batch with timestamp {timestamp}, but its key `{}` {found}",
@@ -51,6 +59,9 @@ impl AtomicBatches {
 
 impl Check<Store> for AtomicBatches {
     fn on(&mut self, event: &Event, context: &CheckContext) -> Judged {
+        if let Some(range) = context.cuts().new_cut().and_then(|cut| cut.lost_range.clone()) {
+            self.lost.push((range, event.seq));
+        }
         let Body::Client(ClientEvent::Returned { outcome: OpOutcome::Scanned { parts }, .. }) = &event.body else {
             return Ok(());
         };
