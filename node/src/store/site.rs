@@ -121,6 +121,8 @@ failpoints::sites! {
         RECOVERY_ROLLS_BACK_A_MERGE: Mark = "recovery-rolls-back-a-merge";
         /// Only lost stores had the target of a merge, and an unsafe recovery decides that the merge has failed.
         MERGE_TARGET_IS_LOST: Mark = "merge-target-is-lost";
+        /// The source of a merge waits for a target that hibernates.
+        MERGE_WAKES_ITS_TARGET: Mark = "merge-wakes-its-target";
         /// An unsafe recovery rolls back a merge whose target survives, but has no commit of it in its log.
         RECOVERY_GIVES_UP_A_MERGE: Mark = "recovery-gives-up-a-merge";
         /// A force leader drops the commit of a merge from its log, because the source has moved on.

@@ -99,7 +99,14 @@ impl RaftLoop {
                 self.peers.get_mut(&source).expect("it was found above").request_rollback(&mut self.ctx, true);
                 self.busy.push_back(source);
             }
-            TargetCheck::Wait => {}
+            // Only the target's leader can commit the merge, and a hibernated follower would not miss that leader.
+            TargetCheck::Wait => {
+                if let Some(target) = self.peers.get_mut(&state.target.id).filter(|target| target.is_hibernated()) {
+                    mark!(self.ctx.env.points, site::MERGE_WAKES_ITS_TARGET);
+                    target.wake(&self.ctx, "merge");
+                    self.busy.push_back(state.target.id);
+                }
+            }
             TargetCheck::Propose => {
                 // After an unsafe recovery, the target can reach the expected epoch with other members.
                 let target = self.peers.get(&state.target.id).filter(|it| it.region.has_same_placement(&state.target));
