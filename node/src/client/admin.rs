@@ -31,8 +31,8 @@ enum NewPeer {
     None,
     Learner,
     VoterOn(StoreId),
-    /// A voter that replaces another one. Its store may be one that has not registered yet, if the other voters are a
-    /// majority.
+    /// A voter that replaces another one. Its store may be one that has not registered yet, if the region has at least
+    /// three voters.
     ReplacementOn(StoreId),
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use node::{
     pd::fact::Fact as Placement,
     region::Region,
-    store::fact::{lifecycle, recovery::Fact, region},
+    store::fact::{lifecycle, raft, recovery::Fact, region},
 };
 use scenarios::event::{OpOutcome, SimulatorEvent};
 
@@ -221,10 +221,15 @@ fn lost_parents() -> Vec<Case> {
             only_the_child_survives(run, "b");
             run.scan(vec![part("", "", vec![seen("a", 9, Some("x")), seen("b", 10, Some("x"))])]);
         }),
-        violates("atomic-batches", "batch-torn", "a batch after the recovery is torn in the lost range", |run| {
+        violates("atomic-batches", "batch-torn", "a batch after the recovery misses a key in the lost range", |run| {
             only_the_child_survives(run, "b");
-            run.invoke_write(11, &[("y", Some("x"), None), ("z", Some("x"), None)]);
-            run.scan(vec![part("m", "", vec![seen("y", 11, Some("x"))])]);
+            run.invoke_write(11, &[("a", Some("x"), None), ("z", Some("x"), None)]);
+            run.scan(vec![part("", "", vec![seen("a", 11, Some("x")), seen("b", 10, Some("x"))])]);
+        }),
+        violates("atomic-batches", "batch-torn", "a batch is torn within the lost range", |run| {
+            run.invoke_write(9, &[("y", Some("x"), None), ("z", Some("x"), None)]);
+            only_the_child_survives(run, "b");
+            run.scan(vec![part("m", "", vec![seen("y", 9, Some("x"))])]);
         }),
         passes("linearizable", "a write is lost with the parent", |run| {
             only_the_child_survives(run, "z");
@@ -396,12 +401,17 @@ fn failed_peers_removed(run: &mut RunBuilder) {
     run.changed(3, &with_peers(&region(1, "", "", 1), 4, &[(13, 3)]), "conf-change", 8);
 }
 
+fn change_proposed() -> raft::Fact {
+    raft::Fact::Proposed { region: 1, peer: 13, term: 6, kind: "conf-change".into() }
+}
+
 /// Store 1 is lost, and region 1 removes its peer on store 2. Returns the region after that.
 fn removes_a_voter_after_its_report(run: &mut RunBuilder) -> Arc<Region> {
     two_writes(run);
     stores_lost(run, &[1]);
     let without = with_peers(&region(1, "", "", 1), 5, &[(11, 1), (13, 3)]);
-    run.fact(3, Fact::Reported { store: 3, step: 1, peers: 1 }).changed(3, &without, "conf-change", 8);
+    run.fact(3, Fact::Reported { store: 3, step: 1, peers: 1 }).fact(3, change_proposed());
+    run.changed(3, &without, "conf-change", 8);
     without
 }
 
@@ -420,6 +430,13 @@ fn finished() -> Vec<Case> {
         violates(check, "no-majority", "a later report shows the removal", |run| {
             removes_a_voter_after_its_report(run);
             run.fact(3, Fact::Reported { store: 3, step: 2, peers: 1 });
+            recovery_finishes(run);
+        }),
+        violates(check, "no-majority", "the removal was in the log at the time of the report", |run| {
+            two_writes(run);
+            stores_lost(run, &[1]);
+            run.fact(3, change_proposed()).fact(3, Fact::Reported { store: 3, step: 1, peers: 1 });
+            run.changed(3, &with_peers(&region(1, "", "", 1), 5, &[(11, 1), (13, 3)]), "conf-change", 8);
             recovery_finishes(run);
         }),
         violates(check, "no-majority", "a heartbeat shows the removal", |run| {

@@ -12,7 +12,7 @@ use node::region::Region;
 use harness::verdict::Class;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation, context::client_ops::StampedWrite};
-use crate::event::{Body, ClientEvent, Event, OpOutcome, ScanPart, Topic};
+use crate::event::{Body, ClientEvent, Event, OpOutcome, ScanPart, SeenVersion, Topic};
 
 pub const ATOMIC_BATCHES: CheckSpec<Store> = CheckSpec {
     name: "atomic-batches",
@@ -32,8 +32,9 @@ struct AtomicBatches {
 }
 
 impl AtomicBatches {
-    fn judge(&mut self, part: &ScanPart, batch: &StampedWrite, timestamp: u64, context: &CheckContext) -> Judged {
+    fn judge(&mut self, part: &ScanPart, batch: &StampedWrite, shown: &SeenVersion, context: &CheckContext) -> Judged {
         self.judged += 1;
+        let timestamp = shown.timestamp;
         let inside = |key: &[u8]| key >= &part.start[..] && (part.end.is_empty() || key < &part.end[..]);
         for edit in batch.edits.iter().filter(|edit| inside(&edit.key)) {
             let position = part.seen.binary_search_by(|seen| seen.key.cmp(&edit.key)).ok();
@@ -42,8 +43,10 @@ impl AtomicBatches {
                 Some(found) => found >= timestamp,
                 None => edit.value.is_none() || context.client_ops().may_be_deleted(&edit.key, timestamp + 1..),
             };
-            let is_lost = || self.lost.iter().any(|(range, seq)| batch.stamped < *seq && range.contains(&edit.key));
-            if !is_legal && !is_lost() {
+            let has_lost_it = |(range, seq): &(Arc<Region>, u64)| {
+                batch.stamped < *seq && range.contains(&edit.key) && !range.contains(&shown.key)
+            };
+            if !is_legal && !self.lost.iter().any(has_lost_it) {
                 let found = found.map_or_else(|| "is missing".to_owned(), |found| format!("has timestamp {found}"));
                 let detail = format!(
                     "a scan of region {} sees the batch with timestamp {timestamp}, but its key `{}` {found}",
@@ -69,7 +72,7 @@ impl Check<Store> for AtomicBatches {
             for seen in &part.seen {
                 let Some(write) = context.client_ops().write(seen.timestamp) else { continue };
                 if write.edits.len() > 1 {
-                    self.judge(part, write, seen.timestamp, context)?;
+                    self.judge(part, write, seen, context)?;
                 }
             }
         }

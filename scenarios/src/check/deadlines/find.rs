@@ -82,20 +82,14 @@ pub(super) fn elections(view: &View<'_>) -> Vec<Job> {
     view.regions.values().filter_map(|region| needs_election(region)).collect()
 }
 
-/// Whether a healthy voter with the longest log sees a healthy majority. A leader may be cut off right after it has
-/// committed a membership change. The others then count their votes by the earlier membership.
+/// Whether the newest membership that a healthy voter knows has a healthy majority. A leader may be cut off right after
+/// it has committed a change, and the others then count their votes by the earlier membership.
 fn has_candidate(view: &View<'_>, region: &Region) -> bool {
     let healthy_node = |peer: &Peer| view.node_of(peer).filter(|node| view.is_healthy(*node));
-    let is_voter = |peer: &Peer| peer.role() != Role::Learner;
-    let voters = || region.peers.iter().filter(|it| is_voter(it)).filter_map(|it| Some((it.id, healthy_node(it)?)));
-    let length = |node| log(view, node, region.id).appended;
-    let longest = voters().map(|(_, node)| length(node)).max();
-    voters().filter(|(_, node)| Some(length(*node)) == longest).any(|(id, node)| {
-        let known = view.context.processes().replica(node, region.id).and_then(|replica| replica.region.as_ref());
-        known.is_none_or(|known| {
-            known.peer(id).is_some_and(is_voter) && has_majority(known, |peer| healthy_node(peer).is_none(), false)
-        })
-    })
+    let voters = region.peers.iter().filter(|peer| peer.role() != Role::Learner).filter_map(healthy_node);
+    let known = voters.filter_map(|node| view.context.processes().replica(node, region.id)?.region.as_ref());
+    let newest = known.filter(|known| known.is_initialized()).max_by_key(|known| known.epoch.conf_ver);
+    newest.is_none_or(|newest| has_majority(newest, |peer| healthy_node(peer).is_none(), false))
 }
 
 pub(super) fn commands(view: &View<'_>) -> Vec<Job> {

@@ -5,8 +5,8 @@
 //! stores. At the end of the run, no region that had a force leader in the last recovery may have a
 //! peer on a failed store. If the cluster has converged, this holds for all regions.
 //!
-//! A region that removes a voter after the reports of its stores can lose its majority before the placement driver
-//! hears of it. That is the same as a removal right after the recovery, and the operator has to recover again.
+//! A leader may propose a membership change after its store's report, and lose its majority before the placement driver
+//! hears of it. That is the same as a change right after the recovery, and the operator has to recover again.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use node::{
     fact::Fact,
     pd::fact,
     region::{Region, RegionId, has_majority},
-    store::fact::{recovery, region},
+    store::fact::{raft, recovery, region},
 };
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
@@ -34,7 +34,7 @@ pub const FINISHED_MEANS_COVERED: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "An unsafe recovery leaves every key in a region that can elect a leader, and no peer on a failed store.",
     source: "pd#6859; tikv#18440, tikv#18458",
-    topics: &[Topic::Placement, Topic::Recovery, Topic::Region, Topic::Plan],
+    topics: &[Topic::Placement, Topic::Recovery, Topic::Region, Topic::Serving, Topic::Plan],
     make: || Box::new(Finished::default()),
 };
 
@@ -48,6 +48,8 @@ struct Finished {
     unreported: SortedVectorMap<(NodeId, RegionId), Arc<Region>>,
     /// The newest members of each region that a report or a heartbeat has told the placement driver.
     told: SortedVectorMap<RegionId, Arc<Region>>,
+    /// The leaders that have proposed a membership change in this recovery, and whose stores have not reported since.
+    proposed: SortedVectorSet<(NodeId, RegionId)>,
     judged: u64,
 }
 
@@ -60,7 +62,7 @@ impl Finished {
     }
 }
 
-fn judge_coverage(told: &SortedVectorMap<RegionId, Arc<Region>>, context: &CheckContext) -> Judged {
+fn judge_coverage(state: &Finished, context: &CheckContext) -> Judged {
     let can_elect = |region: &Region| has_majority(region, |peer| context.cuts().is_failed_store(peer.store), false);
     let mut reached = Some(Bytes::new());
     let hole = |from: &Bytes| {
@@ -75,8 +77,9 @@ fn judge_coverage(told: &SortedVectorMap<RegionId, Arc<Region>>, context: &Check
             return Err(hole(from));
         }
         if !can_elect(&region) {
-            if !told.get(&region.id).is_some_and(|told| told.epoch.conf_ver < region.epoch.conf_ver && can_elect(told))
-            {
+            let is_proposed_late = state.proposed.iter().any(|(_, id)| *id == region.id);
+            let was_sound = |told: &Arc<Region>| told.epoch.conf_ver < region.epoch.conf_ver && can_elect(told);
+            if !(is_proposed_late && state.told.get(&region.id).is_some_and(was_sound)) {
                 let detail = format!("the recovery has finished, but a region cannot elect a leader: {region}");
                 return Err(Violation::new("no-majority", detail));
             }
@@ -104,6 +107,11 @@ impl Check<Store> for Finished {
             Body::Node(Fact::Placement(fact::Fact::RecoveryBegun { .. })) => {
                 self.finished = false;
                 self.led.clear();
+                self.proposed.clear();
+                Ok(())
+            }
+            Body::Node(Fact::Raft(raft::Fact::Proposed { region, kind, .. })) if kind.as_str() == "conf-change" => {
+                self.proposed.insert((event.node, *region));
                 Ok(())
             }
             Body::Node(Fact::Region(region::Fact::Changed { region, .. })) if region.is_initialized() => {
@@ -111,6 +119,7 @@ impl Check<Store> for Finished {
                 Ok(())
             }
             Body::Node(Fact::Recovery(recovery::Fact::Reported { .. })) => {
+                self.proposed.retain(|(node, _)| *node != event.node);
                 for ((node, id), region) in std::mem::take(&mut self.unreported) {
                     if node == event.node {
                         self.tell(&region);
@@ -134,7 +143,7 @@ impl Check<Store> for Finished {
                     return Ok(());
                 }
                 self.judged += 1;
-                judge_coverage(&self.told, context)
+                judge_coverage(self, context)
             }
             // `recovery-ends` judges a recovery that did not finish.
             Body::Simulator(SimulatorEvent::ConvergeEnded { reasons }) if self.finished => {
