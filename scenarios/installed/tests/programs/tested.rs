@@ -2,9 +2,9 @@
 
 use std::{ffi::OsStr, path::PathBuf, process::Command};
 
-/// The variables by which commands find the host's programs and toolchains.
-const INHERITED: [&str; 7] =
-    ["PATH", "HOME", "CARGO_HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN", "PYENV_ROOT", "PYENV_VERSION"];
+/// The variables by which commands find the host's programs, toolchains and Docker engine.
+const INHERITED: [&str; 8] =
+    ["PATH", "HOME", "CARGO_HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN", "PYENV_ROOT", "PYENV_VERSION", "DOCKER_HOST"];
 
 /// The program of `cargo reenact`, if `cargo check-all check` names it. Otherwise the program of this crate, which has
 /// the same commands and builds sooner.
