@@ -10,8 +10,9 @@
 //! changes raise the region's epoch, and the region refuses the attempt.
 
 use bytes::Bytes;
+use failpoints::mark;
 
-use super::{Client, Error, Inner, cache::CachedRegion, route::Attempt};
+use super::{Client, Error, Inner, cache::CachedRegion, route::Attempt, site};
 use crate::{
     env::BoxFuture,
     region::{Peer, PeerId, Region, Role, StoreId},
@@ -31,9 +32,12 @@ enum NewPeer {
     None,
     Learner,
     VoterOn(StoreId),
-    /// A voter that replaces another one. Its store may be one that has not registered yet, if the region has at least
-    /// three voters.
-    ReplacementOn(StoreId),
+    /// A voter that replaces the one on store `from`. Store `to` may be one that has not registered yet, if the region
+    /// keeps a majority without it.
+    Replacement {
+        from: StoreId,
+        to: StoreId,
+    },
 }
 
 impl Client {
@@ -118,7 +122,7 @@ impl Client {
             let changes = changes.map(|(kind, peer)| PeerChange { kind: kind as i32, peer }).to_vec();
             Ok(Ask::ChangePeers(Change { changes }))
         };
-        self.0.admin_with(key, NewPeer::ReplacementOn(to), &ask).await
+        self.0.admin_with(key, NewPeer::Replacement { from, to }, &ask).await
     }
 
     /// Makes every replica of the region that holds a key compute the hash of its data.
@@ -215,14 +219,10 @@ impl Inner {
     ) -> Result<Option<(CachedRegion, PeerId)>, crate::pd::Error> {
         let cached = self.locate(key).await?;
         // A voter on a store that never returns can cost the region its majority.
-        if let NewPeer::VoterOn(store) | NewPeer::ReplacementOn(store) = new_peer {
-            let is_welcome = match self.pd.get_store(store).await {
-                Ok(record) => record.state() == StoreState::Up,
-                Err(error) if error.reason() == Some(Reason::StoreNotFound) => {
-                    let voters = cached.region.peers.iter().filter(|peer| peer.role() != Role::Learner).count();
-                    new_peer == NewPeer::ReplacementOn(store) && voters >= 3
-                }
-                Err(error) => return Err(error),
+        if let NewPeer::VoterOn(to) | NewPeer::Replacement { to, .. } = new_peer {
+            let is_welcome = match (self.store_state(to).await?, new_peer) {
+                (None, NewPeer::Replacement { from, .. }) => self.others_have_majority(&cached.region, from).await?,
+                (state, _) => state == Some(StoreState::Up),
             };
             if !is_welcome {
                 return Ok(None);
@@ -230,5 +230,29 @@ impl Inner {
         }
         let id = if new_peer == NewPeer::None { 0 } else { self.pd.alloc_ids(1).await? };
         Ok(Some((cached, id)))
+    }
+
+    /// Whether the voters on registered stores keep a majority, if the peer on store `from` makes way for a voter that
+    /// never answers.
+    async fn others_have_majority(&self, region: &Region, from: StoreId) -> Result<bool, crate::pd::Error> {
+        let (mut voters, mut registered) = (1, 0);
+        for peer in region.peers.iter().filter(|peer| peer.role() != Role::Learner && peer.store != from) {
+            voters += 1;
+            if self.store_state(peer.store).await?.is_some_and(|state| state != StoreState::Tombstone) {
+                registered += 1;
+            }
+        }
+        let has_majority = 2 * registered > voters;
+        mark!(self.env.points, site::REPLACEMENT_RISKS_THE_MAJORITY, !has_majority);
+        Ok(has_majority)
+    }
+
+    /// Returns `None` if the placement driver has no record of the store.
+    async fn store_state(&self, store: StoreId) -> Result<Option<StoreState>, crate::pd::Error> {
+        match self.pd.get_store(store).await {
+            Ok(record) => Ok(Some(record.state())),
+            Err(error) if error.reason() == Some(Reason::StoreNotFound) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }
