@@ -38,6 +38,10 @@ failpoints::sites! {
         WRITE_OUTLIVES_ITS_REGION: Mark = "write-outlives-its-region";
         /// A snapshot replaces entries that a deposed leader had acknowledged.
         SNAPSHOT_REPLACES_ACKNOWLEDGED_ENTRIES: Mark = "snapshot-replaces-acknowledged-entries";
+        /// A commit needs the acknowledgement of a peer that has acknowledged entries in two later terms since.
+        OLD_ACKNOWLEDGEMENT_COUNTS: Mark = "old-acknowledgement-counts";
+        /// A region without a leader has a healthy majority only by a change that its healthy voters do not know.
+        VOTERS_DO_NOT_KNOW_THEIR_MAJORITY: Mark = "voters-do-not-know-their-majority";
         /// A vote is durable in an earlier place than the last one.
         VOTE_IS_DURABLE_ELSEWHERE: Mark = "vote-is-durable-elsewhere";
     }

@@ -71,6 +71,8 @@ failpoints::sites! {
 
         /// A hibernated leader hears that the store of a follower is unreachable.
         HIBERNATED_LEADER_LOSES_FOLLOWER: Mark = "hibernated-leader-loses-a-follower";
+        /// A split check measures a region whose leader waits to hibernate.
+        IDLE_REGION_IS_MEASURED: Mark = "idle-region-is-measured";
         /// The region of a hibernated peer has changed without it.
         HIBERNATED_PEER_IS_OUTDATED: Mark = "hibernated-peer-is-outdated";
         /// A raft message finds the mailbox full, and waits a moment for the raft loop.

@@ -12,13 +12,14 @@
 //! Heartbeats and their responses do not keep a region awake. A response shows that the follower is
 //! awake, so a hibernated leader asks it to hibernate again.
 
+use failpoints::mark;
 use raft::eraftpb::{Message, MessageType};
 use sorted_vector_map::SortedVectorSet;
 
 use super::{Peer, membership};
 use crate::{
     region::{Peer as PeerMeta, PeerId},
-    store::{fact::raft::Fact, poll_context::PollContext},
+    store::{fact::raft::Fact, poll_context::PollContext, site},
     wire::peer::{ExtraMessage, Hibernate},
 };
 
@@ -114,6 +115,7 @@ impl Peer {
             self.hibernation.agreed.clear();
             return;
         }
+        mark!(ctx.env.points, site::IDLE_REGION_IS_MEASURED, self.measuring);
         self.hibernation.idle_ticks += 1;
         let over = self.hibernation.idle_ticks.saturating_sub(ctx.options.hibernate_ticks);
         if over == 0 {

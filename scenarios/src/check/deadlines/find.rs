@@ -1,5 +1,6 @@
 //! Finds the unfinished jobs of each kind of work in the deadline table.
 
+use failpoints::mark;
 use node::region::{Peer, Region, RegionId, Role, StoreId, has_majority};
 
 use super::{Job, view::View};
@@ -10,6 +11,7 @@ use crate::{
     },
     event::NodeId,
     plan::knobs,
+    site::check as site,
 };
 
 fn job(node: NodeId, region: RegionId, progress: u64) -> Job {
@@ -89,7 +91,10 @@ fn has_candidate(view: &View<'_>, region: &Region) -> bool {
     let voters = region.peers.iter().filter(|peer| peer.role() != Role::Learner).filter_map(healthy_node);
     let known = voters.filter_map(|node| view.context.processes().replica(node, region.id)?.region.as_ref());
     let newest = known.filter(|known| known.is_initialized()).max_by_key(|known| known.epoch.conf_ver);
-    newest.is_none_or(|newest| has_majority(newest, |peer| healthy_node(peer).is_none(), false))
+    let is_healthy = |region| has_majority(region, |peer| healthy_node(peer).is_none(), false);
+    let has_candidate = newest.is_none_or(|newest| is_healthy(newest));
+    mark!(view.context.marks(), site::VOTERS_DO_NOT_KNOW_THEIR_MAJORITY, !has_candidate && is_healthy(region));
+    has_candidate
 }
 
 pub(super) fn commands(view: &View<'_>) -> Vec<Job> {

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use failpoints::mark;
 use node::{
     fact::Fact,
     region::{PeerId, Region, RegionId, has_majority},
@@ -19,7 +20,10 @@ use sorted_vector_map::SortedVectorMap;
 use harness::verdict::Class;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
-use crate::event::{Body, Event, NodeId, Topic};
+use crate::{
+    event::{Body, Event, NodeId, Topic},
+    site::check as site,
+};
 
 pub const COMMIT_HAS_MAJORITY: CheckSpec<Store> = CheckSpec {
     name: "commit-has-majority",
@@ -79,7 +83,12 @@ impl Check<Store> for CommitHasMajority {
                 }
                 let Some(known) = self.regions.get(&(event.node, *region)) else { return Ok(()) };
                 self.judged += 1;
-                if known.iter().any(|region| self.majority_has(region, *term, *index)) {
+                let has_in_last = |terms| known.iter().any(|region| self.majority_has(region, *term, *index, terms));
+                if has_in_last(2) {
+                    return Ok(());
+                }
+                if has_in_last(usize::MAX) {
+                    mark!(context.marks(), site::OLD_ACKNOWLEDGEMENT_COUNTS);
                     return Ok(());
                 }
                 let detail = format!(
@@ -107,11 +116,12 @@ impl CommitHasMajority {
         is_new
     }
 
-    /// Whether a majority has acknowledged the entry in one term, up to `term`.
-    fn majority_has(&self, region: &Region, term: u64, index: u64) -> bool {
-        let of = |peer: PeerId| self.acknowledged.get(&(region.id, peer)).into_iter().flatten();
-        let terms = region.peers.iter().flat_map(|peer| of(peer.id)).map(|(in_term, _)| *in_term);
-        terms.filter(|in_term| *in_term <= term).any(|in_term| {
+    /// Whether a majority has acknowledged the entry in one term, up to `term`. Only the last `terms` terms of each
+    /// peer count.
+    fn majority_has(&self, region: &Region, term: u64, index: u64, terms: usize) -> bool {
+        let of = |peer: PeerId| self.acknowledged.get(&(region.id, peer)).into_iter().flatten().rev().take(terms);
+        let candidates = region.peers.iter().flat_map(|peer| of(peer.id)).map(|(in_term, _)| *in_term);
+        candidates.filter(|in_term| *in_term <= term).any(|in_term| {
             let has = |peer: PeerId| of(peer).any(|(other, up_to)| *other == in_term && *up_to >= index);
             has_majority(region, |peer| !has(peer.id), false)
         })
