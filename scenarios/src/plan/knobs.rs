@@ -1,9 +1,14 @@
 //! The knobs of the store and of its simulated machines.
 
-use harness::plan::{Between, Nanos, Ratio, Size};
+use harness::plan::{Between, Knobs, Nanos, Ratio, Size};
 
 const fn from_to(least: Nanos, most: Nanos) -> Between {
     Between::new(least, most)
+}
+
+/// The least time after which a follower campaigns.
+pub(crate) fn election_timeout(knobs: &Knobs) -> Nanos {
+    Nanos(knobs.get(RAFT_TICK).0 * knobs.get(RAFT_ELECTION_TICKS))
 }
 
 harness::knobs! {

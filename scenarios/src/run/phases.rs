@@ -143,7 +143,7 @@ pub(crate) async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
         // Checkers judge the answers. The operations have deadlines of their own.
         let (took, began_ns, knobs) = (Latencies::default(), sim.true_ns(), &cluster.plan().knobs);
         let _ = admin.carry_out(AdminCommand::Work { lasting: WORK, took: took.clone() }).await;
-        let timeout_ns = knobs.get(knobs::RAFT_TICK).0 * knobs.get(knobs::RAFT_ELECTION_TICKS);
+        let timeout_ns = knobs::election_timeout(knobs).0;
         let transfer_ns = cluster.recorder().with_state(|state| state.longest_transfer_ns(began_ns, timeout_ns));
         if let Some(reason) = slow_answers(&mut took.lock(), knobs, Duration::from_nanos(transfer_ns)) {
             cluster.record(operator, SimulatorEvent::ConvergeEnded { reasons: vec![reason.into()] });

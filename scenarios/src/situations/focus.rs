@@ -61,7 +61,7 @@ impl<'a> Focus<'a> {
 
     /// The least time after which a follower campaigns.
     pub fn election_timeout(&self) -> Nanos {
-        Nanos(self.plan.knobs.get(knobs::RAFT_TICK).0 * self.plan.knobs.get(knobs::RAFT_ELECTION_TICKS))
+        knobs::election_timeout(&self.plan.knobs)
     }
 
     /// Whether a region may lack a replica on some store.

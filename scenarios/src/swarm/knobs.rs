@@ -59,7 +59,7 @@ fn raft_and_clients(draw: &mut KnobDraw) {
     draw.one_in(2, knobs::RAFT_TICK, |stream| Nanos::millis(one_of(stream, &[20, 50, 100, 200])));
     draw.one_in(4, knobs::RAFT_HEARTBEAT_TICKS, |stream| stream.range(1..=4));
     draw.one_in(4, knobs::RAFT_ELECTION_TICKS, |stream| stream.range(6..=16));
-    let timeout = draw.knobs.get(knobs::RAFT_TICK).0 * draw.knobs.get(knobs::RAFT_ELECTION_TICKS);
+    let timeout = knobs::election_timeout(&draw.knobs).0;
     // Usually below the election timeout. A store corrects a lease that is too long.
     draw.knobs.set(knobs::RAFT_LEASE, Nanos(timeout * 8 / 10));
     draw.one_in(4, knobs::RAFT_LEASE, |stream| {

@@ -65,7 +65,7 @@ impl Check<Store> for FailuresHaveReasons {
                 }
                 // A leader gives up a read after an election timeout, by a clock that may run fast. A peer also
                 // refuses the reads that it holds when its role changes, even to that of the leader.
-                let timeout_ns = knobs.get(knobs::RAFT_TICK).0 * knobs.get(knobs::RAFT_ELECTION_TICKS);
+                let timeout_ns = knobs::election_timeout(knobs).0;
                 if leader == store && !happened(&self.elected_ns) && 2 * waited_ns < timeout_ns {
                     let detail =
                         format!("store {store} refuses a {request} as {reason}, but names itself as the leader");

@@ -75,7 +75,7 @@ impl Health {
         Self {
             all: SortedVectorMap::new(),
             lingering_ns: actions().map(delay_ns).max().unwrap_or(0),
-            hang_ns: HANG_TIMEOUTS * plan.knobs.get(knobs::RAFT_TICK).0 * plan.knobs.get(knobs::RAFT_ELECTION_TICKS),
+            hang_ns: HANG_TIMEOUTS * knobs::election_timeout(&plan.knobs).0,
             has_clean_partitions: actions().all(is_clean),
         }
     }

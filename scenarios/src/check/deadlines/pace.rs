@@ -44,7 +44,7 @@ impl Pace {
         let copy = (40 + data_bytes / table.min(blob_file)) * file
             + data_bytes / block.min(chunk) * (read + write)
             + data_bytes * 1_000 / capacity * 1_000_000;
-        let election = all.get(knobs::RAFT_TICK).0 * all.get(knobs::RAFT_ELECTION_TICKS);
+        let election = knobs::election_timeout(all).0;
         let stale_check = all.get(knobs::RAFT_STALE_PEER_TICK).0;
         let ticks = [knobs::PD_STORE_HEARTBEAT, knobs::PD_REGION_HEARTBEAT, knobs::PD_TICK].map(|knob| all.get(knob).0);
         Self {

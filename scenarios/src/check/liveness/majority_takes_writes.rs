@@ -190,8 +190,7 @@ impl MajorityTakesWrites {
         let now_ns = event.time_ns;
         let since_ns = *self.failing_since.entry(region.id).or_insert(now_ns);
         self.judged += 1;
-        let timeout_ns =
-            context.knobs().map_or(0, |all| all.get(knobs::RAFT_TICK).0 * all.get(knobs::RAFT_ELECTION_TICKS));
+        let timeout_ns = context.knobs().map_or(0, |all| knobs::election_timeout(all).0);
         let Some(limit_ns) =
             now_ns.checked_sub(LIMIT_NS.max(LIMIT_TIMEOUTS * timeout_ns)).filter(|limit_ns| since_ns <= *limit_ns)
         else {

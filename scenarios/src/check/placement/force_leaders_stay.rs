@@ -137,8 +137,7 @@ impl Check<Store> for ForceLeaderCommits {
         if self.waiting.is_empty() {
             return Ok(());
         }
-        let timeout_ns =
-            context.knobs().map_or(0, |all| all.get(knobs::RAFT_TICK).0 * all.get(knobs::RAFT_ELECTION_TICKS));
+        let timeout_ns = context.knobs().map_or(0, |all| knobs::election_timeout(all).0);
         let bound_ns = BOUND_NS.max(BOUND_TIMEOUTS * timeout_ns);
         let Some(healed_ns) = self.healed_ns else {
             let waits = |(_, since): &(PeerId, u64)| event.time_ns.saturating_sub(*since) > bound_ns;
