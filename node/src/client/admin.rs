@@ -3,6 +3,8 @@
 //! Admin commands cannot be repeated safely. If an attempt gets no answer, the operation ends with
 //! [`Error::Unknown`].
 //!
+//! The client refuses a change of peers after which the majority would need a voter on an unknown store.
+//!
 //! A command that adds a replica first locates the region and then allocates the id of the new
 //! peer, again for each attempt. A store only creates a peer whose id is greater than the ids of
 //! the region's earlier peers there. If the id were allocated first, such a peer could be added and
@@ -19,25 +21,23 @@ use crate::{
     wire::{
         command::{ChangeKind, PeerChange},
         kv::{Answer, Ask, Change, MergeInto, Nothing, SplitAt, Transfer},
-        placement::{Reason, StoreState},
+        placement::{Store, StoreState},
     },
 };
 
 /// Makes the request for a region. The second argument is a new peer id, if the command needs one.
 type MakeAsk<'a> = dyn Fn(&Region, PeerId) -> Result<Ask, String> + Send + Sync + 'a;
 
-/// The replica that a command adds.
+/// The effect of a command on the replicas of its region.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum NewPeer {
-    None,
-    Learner,
-    VoterOn(StoreId),
-    /// A voter that replaces the one on store `from`. Store `to` may be one that has not registered yet, if the region
-    /// keeps a majority without it.
-    Replacement {
-        from: StoreId,
-        to: StoreId,
-    },
+enum Replicas {
+    Stay,
+    /// The caller names the peers, so the command needs no new id.
+    Change,
+    GainLearner,
+    GainVoterOn(StoreId),
+    /// A new voter replaces another one. Its store may be one that has not registered yet.
+    MoveTo(StoreId),
 }
 
 impl Client {
@@ -91,7 +91,8 @@ impl Client {
 
     /// Changes the peers of the region that holds a key. Several changes use a joint configuration.
     pub async fn change_peers(&self, key: &Bytes, changes: Vec<PeerChange>) -> Result<Vec<Region>, Error> {
-        self.0.admin(key, |_| Ok(Ask::ChangePeers(Change { changes: changes.clone() }))).await
+        let ask = |_: &Region, _| Ok(Ask::ChangePeers(Change { changes: changes.clone() }));
+        self.0.admin_with(key, Replicas::Change, &ask).await
     }
 
     /// Adds a voter or a learner on a store to the region that holds a key. The store of a voter
@@ -103,7 +104,7 @@ impl Client {
             let peer = Peer { id, store, role: role as i32 };
             Ok(Ask::ChangePeers(Change { changes: vec![PeerChange { kind: kind as i32, peer }] }))
         };
-        self.0.admin_with(key, if learner { NewPeer::Learner } else { NewPeer::VoterOn(store) }, &ask).await
+        self.0.admin_with(key, if learner { Replicas::GainLearner } else { Replicas::GainVoterOn(store) }, &ask).await
     }
 
     /// Adds a voter on store `to` and makes the voter on store `from` a learner, with one joint
@@ -122,7 +123,7 @@ impl Client {
             let changes = changes.map(|(kind, peer)| PeerChange { kind: kind as i32, peer }).to_vec();
             Ok(Ask::ChangePeers(Change { changes }))
         };
-        self.0.admin_with(key, NewPeer::Replacement { from, to }, &ask).await
+        self.0.admin_with(key, Replicas::MoveTo(to), &ask).await
     }
 
     /// Makes every replica of the region that holds a key compute the hash of its data.
@@ -157,50 +158,45 @@ impl Inner {
         key: &Bytes,
         ask: impl Fn(&Region) -> Result<Ask, String> + Send + Sync,
     ) -> Result<Vec<Region>, Error> {
-        self.admin_with(key, NewPeer::None, &|region, _| ask(region)).await
+        self.admin_with(key, Replicas::Stay, &|region, _| ask(region)).await
     }
 
     /// Sends a command. Allocates the id of a new replica after it has located the region.
     fn admin_with<'a>(
         &'a self,
         key: &'a Bytes,
-        new_peer: NewPeer,
+        replicas: Replicas,
         ask: &'a MakeAsk<'a>,
     ) -> BoxFuture<'a, Result<Vec<Region>, Error>> {
-        Box::pin(self.admin_until_answered(key, new_peer, ask))
+        Box::pin(self.admin_until_answered(key, replicas, ask))
     }
 
     async fn admin_until_answered(
         &self,
         key: &Bytes,
-        new_peer: NewPeer,
+        replicas: Replicas,
         ask: &MakeAsk<'_>,
     ) -> Result<Vec<Region>, Error> {
         let mut backoff = self.backoff();
         loop {
-            let cause = match self.locate_for(key, new_peer).await {
-                Ok(None) => return Err(Error::Failed("the store of the new voter is being removed, or gone".into())),
-                Ok(Some((cached, id))) => {
-                    match self.attempt(&cached, ask(&cached.region, id).map_err(Error::Failed)?).await {
-                        Attempt::Answered(Answer::Done(done)) => {
-                            let mut cache = self.cache.lock();
-                            for region in &done.regions {
-                                cache.learn(region.clone(), None);
-                            }
-                            return Ok(done.regions);
+            let cause = match self.prepare(key, replicas, ask).await {
+                Ok(Err(refusal)) => return Err(Error::Failed(refusal)),
+                Ok(Ok((cached, ask))) => match self.attempt(&cached, ask).await {
+                    Attempt::Answered(Answer::Done(done)) => {
+                        let mut cache = self.cache.lock();
+                        for region in &done.regions {
+                            cache.learn(region.clone(), None);
                         }
-                        Attempt::Answered(other) => {
-                            return Err(Error::Unknown {
-                                timestamp: 0,
-                                cause: format!("unexpected answer: {other:?}"),
-                            });
-                        }
-                        Attempt::Failed(cause) => return Err(Error::Failed(cause)),
-                        Attempt::Unknown(cause) => return Err(Error::Unknown { timestamp: 0, cause }),
-                        Attempt::RetryNow(_) if self.retry_now(&mut backoff).await => continue,
-                        Attempt::RetryNow(cause) | Attempt::RetryLater(cause) => cause,
+                        return Ok(done.regions);
                     }
-                }
+                    Attempt::Answered(other) => {
+                        return Err(Error::Unknown { timestamp: 0, cause: format!("unexpected answer: {other:?}") });
+                    }
+                    Attempt::Failed(cause) => return Err(Error::Failed(cause)),
+                    Attempt::Unknown(cause) => return Err(Error::Unknown { timestamp: 0, cause }),
+                    Attempt::RetryNow(_) if self.retry_now(&mut backoff).await => continue,
+                    Attempt::RetryNow(cause) | Attempt::RetryLater(cause) => cause,
+                },
                 Err(error) if error.reason().is_none() => return Err(Error::Failed(error.to_string())),
                 Err(error) => error.to_string(),
             };
@@ -210,49 +206,50 @@ impl Inner {
         }
     }
 
-    /// Returns the region that holds a key, and a new peer id if the command needs one. Returns
-    /// `None` if the store may not get the new voter.
-    async fn locate_for(
+    /// Returns the region that holds a key and the request for it. The inner error is the client's own refusal.
+    async fn prepare(
         &self,
         key: &Bytes,
-        new_peer: NewPeer,
-    ) -> Result<Option<(CachedRegion, PeerId)>, crate::pd::Error> {
+        replicas: Replicas,
+        ask: &MakeAsk<'_>,
+    ) -> Result<Result<(CachedRegion, Ask), String>, crate::pd::Error> {
         let cached = self.locate(key).await?;
-        // A voter on a store that never returns can cost the region its majority.
-        if let NewPeer::VoterOn(to) | NewPeer::Replacement { to, .. } = new_peer {
-            let is_welcome = match (self.store_state(to).await?, new_peer) {
-                (None, NewPeer::Replacement { from, .. }) => self.others_have_majority(&cached.region, from).await?,
-                (state, _) => state == Some(StoreState::Up),
-            };
-            if !is_welcome {
-                return Ok(None);
+        let keeps_voters = matches!(replicas, Replicas::Stay | Replicas::GainLearner);
+        let stores = if keeps_voters { Vec::new() } else { self.pd.all_stores().await? };
+        let is_welcome = match replicas {
+            Replicas::GainVoterOn(store) => state_of(&stores, store) == Some(StoreState::Up),
+            Replicas::MoveTo(store) => matches!(state_of(&stores, store), Some(StoreState::Up) | None),
+            Replicas::Stay | Replicas::Change | Replicas::GainLearner => true,
+        };
+        if !is_welcome {
+            return Ok(Err("the store of the new voter is being removed, or gone".into()));
+        }
+        let id = if matches!(replicas, Replicas::Stay | Replicas::Change) { 0 } else { self.pd.alloc_ids(1).await? };
+        Ok(match ask(&cached.region, id) {
+            Ok(Ask::ChangePeers(change)) if !keeps_voters && risks_majority(&cached.region, &change, &stores) => {
+                mark!(self.env.points, site::CHANGE_RISKS_THE_MAJORITY);
+                // No store corrects a stale region, because none is asked.
+                self.cache.lock().forget(cached.region.id);
+                Err("the majority would need a voter on an unknown store".into())
             }
-        }
-        let id = if new_peer == NewPeer::None { 0 } else { self.pd.alloc_ids(1).await? };
-        Ok(Some((cached, id)))
+            ask => ask.map(|ask| (cached, ask)),
+        })
     }
+}
 
-    /// Whether the voters on registered stores keep a majority, if the peer on store `from` makes way for a voter that
-    /// never answers.
-    async fn others_have_majority(&self, region: &Region, from: StoreId) -> Result<bool, crate::pd::Error> {
-        let (mut voters, mut registered) = (1, 0);
-        for peer in region.peers.iter().filter(|peer| peer.role() != Role::Learner && peer.store != from) {
-            voters += 1;
-            if self.store_state(peer.store).await?.is_some_and(|state| state != StoreState::Tombstone) {
-                registered += 1;
-            }
-        }
-        let has_majority = 2 * registered > voters;
-        mark!(self.env.points, site::REPLACEMENT_RISKS_THE_MAJORITY, !has_majority);
-        Ok(has_majority)
-    }
+/// Whether a change leaves voters on unknown stores, and no majority on the others. A store without a record may have
+/// been deleted, and then nothing repairs the region. An unsafe recovery takes care of the stores that it has buried.
+fn risks_majority(region: &Region, change: &Change, stores: &[Store]) -> bool {
+    let is_changed = |peer: &Peer| change.changes.iter().any(|change| change.peer.id == peer.id);
+    let votes = |peer: &Peer| matches!(peer.role(), Role::Voter | Role::IncomingVoter);
+    let kept = region.peers.iter().filter(|peer| votes(peer) && !is_changed(peer));
+    let added = change.changes.iter().filter(|change| change.kind() == ChangeKind::AddVoter).map(|change| &change.peer);
+    let states: Vec<_> = kept.chain(added).map(|peer| state_of(stores, peer.store)).collect();
+    let answering = states.iter().flatten().filter(|state| **state != StoreState::Tombstone).count();
+    states.contains(&None) && 2 * answering <= states.len()
+}
 
-    /// Returns `None` if the placement driver has no record of the store.
-    async fn store_state(&self, store: StoreId) -> Result<Option<StoreState>, crate::pd::Error> {
-        match self.pd.get_store(store).await {
-            Ok(record) => Ok(Some(record.state())),
-            Err(error) if error.reason() == Some(Reason::StoreNotFound) => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
+/// Returns `None` if the placement driver has no record of the store.
+fn state_of(stores: &[Store], id: StoreId) -> Option<StoreState> {
+    stores.iter().find(|store| store.id == id).map(Store::state)
 }
