@@ -38,7 +38,7 @@ failpoints::sites! {
         WRITE_OUTLIVES_ITS_REGION: Mark = "write-outlives-its-region";
         /// A snapshot replaces entries that a deposed leader had acknowledged.
         SNAPSHOT_REPLACES_ACKNOWLEDGED_ENTRIES: Mark = "snapshot-replaces-acknowledged-entries";
-        /// A commit needs the acknowledgement of a peer that has acknowledged entries in two later terms since.
+        /// A commit relies on an acknowledgement from a peer that has since acknowledged entries in two later terms.
         OLD_ACKNOWLEDGEMENT_COUNTS: Mark = "old-acknowledgement-counts";
         /// A region without a leader has a healthy majority only by a change that its healthy voters do not know.
         VOTERS_DO_NOT_KNOW_THEIR_MAJORITY: Mark = "voters-do-not-know-their-majority";

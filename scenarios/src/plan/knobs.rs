@@ -6,7 +6,7 @@ const fn from_to(least: Nanos, most: Nanos) -> Between {
     Between::new(least, most)
 }
 
-/// The least time after which a follower campaigns.
+/// The nominal election timeout.
 pub(crate) fn election_timeout(knobs: &Knobs) -> Nanos {
     Nanos(knobs.get(RAFT_TICK).0 * knobs.get(RAFT_ELECTION_TICKS))
 }

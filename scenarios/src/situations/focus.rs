@@ -59,7 +59,7 @@ impl<'a> Focus<'a> {
         stores
     }
 
-    /// The least time after which a follower campaigns.
+    /// The nominal election timeout.
     pub fn election_timeout(&self) -> Nanos {
         knobs::election_timeout(&self.plan.knobs)
     }

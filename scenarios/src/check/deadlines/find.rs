@@ -3,7 +3,7 @@
 use failpoints::mark;
 use node::region::{Peer, Region, RegionId, Role, StoreId, has_majority};
 
-use super::{Job, view::View};
+use super::{Job, Needs, view::View};
 use crate::{
     check::context::{
         health::Condition,
@@ -79,7 +79,13 @@ pub(super) fn elections(view: &View<'_>) -> Vec<Job> {
             seen.filter_map(replica).all(|it| it.hibernates) && (has_unseen_leader || nodes().any(leads_and_works));
         let node = nodes().find(|node| view.is_healthy(*node))?;
         let lacks_leader = view.leader(region).is_none() && !nodes().any(is_idle_leader) && !is_asleep;
-        (lacks_leader && has_candidate(view, region)).then(|| job(node, region.id, 0))
+        let election = lacks_leader.then(|| job(node, region.id, 0))?;
+        if has_candidate(view, region) {
+            return Some(election);
+        }
+        let seems_possible = || view.free_from_ns(Needs::Majority, election).is_some();
+        mark!(view.context.marks(), site::VOTERS_DO_NOT_KNOW_THEIR_MAJORITY, seems_possible());
+        None
     };
     view.regions.values().filter_map(|region| needs_election(region)).collect()
 }
@@ -91,10 +97,7 @@ fn has_candidate(view: &View<'_>, region: &Region) -> bool {
     let voters = region.peers.iter().filter(|peer| peer.role() != Role::Learner).filter_map(healthy_node);
     let known = voters.filter_map(|node| view.context.processes().replica(node, region.id)?.region.as_ref());
     let newest = known.filter(|known| known.is_initialized()).max_by_key(|known| known.epoch.conf_ver);
-    let is_healthy = |region| has_majority(region, |peer| healthy_node(peer).is_none(), false);
-    let has_candidate = newest.is_none_or(|newest| is_healthy(newest));
-    mark!(view.context.marks(), site::VOTERS_DO_NOT_KNOW_THEIR_MAJORITY, !has_candidate && is_healthy(region));
-    has_candidate
+    newest.is_none_or(|newest| has_majority(newest, |peer| healthy_node(peer).is_none(), false))
 }
 
 pub(super) fn commands(view: &View<'_>) -> Vec<Job> {

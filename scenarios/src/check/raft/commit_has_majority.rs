@@ -84,6 +84,7 @@ impl Check<Store> for CommitHasMajority {
                 let Some(known) = self.regions.get(&(event.node, *region)) else { return Ok(()) };
                 self.judged += 1;
                 let has_in_last = |terms| known.iter().any(|region| self.majority_has(region, *term, *index, terms));
+                // Two terms nearly always suffice. The mark shows that a run needed more.
                 if has_in_last(2) {
                     return Ok(());
                 }
@@ -116,10 +117,10 @@ impl CommitHasMajority {
         is_new
     }
 
-    /// Whether a majority has acknowledged the entry in one term, up to `term`. Only the last `terms` terms of each
-    /// peer count.
-    fn majority_has(&self, region: &Region, term: u64, index: u64, terms: usize) -> bool {
-        let of = |peer: PeerId| self.acknowledged.get(&(region.id, peer)).into_iter().flatten().rev().take(terms);
+    /// Whether a majority has acknowledged the entry in one term, up to `term`. Only the last `terms_max` terms of
+    /// each peer count.
+    fn majority_has(&self, region: &Region, term: u64, index: u64, terms_max: usize) -> bool {
+        let of = |peer: PeerId| self.acknowledged.get(&(region.id, peer)).into_iter().flatten().rev().take(terms_max);
         let candidates = region.peers.iter().flat_map(|peer| of(peer.id)).map(|(in_term, _)| *in_term);
         candidates.filter(|in_term| *in_term <= term).any(|in_term| {
             let has = |peer: PeerId| of(peer).any(|(other, up_to)| *other == in_term && *up_to >= index);
