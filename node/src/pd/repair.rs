@@ -189,13 +189,14 @@ impl ClusterView<'_> {
     /// time.
     pub(super) fn is_lost(&self, info: &RegionInfo, peer: &Peer) -> bool {
         let limit = self.options.max_store_down;
-        let Some(entry) = self.stores.entry(peer.store) else { return self.is_deleted(peer.store) };
-        match entry.state() {
-            StoreState::Tombstone => true,
-            _ => {
-                let down = info.down.iter().find(|down| down.peer == peer.id);
-                down.is_some_and(|down| u128::from(down.down_ms) >= limit.as_millis())
-                    && entry.silence(self.now) >= limit
+        let down = info.down.iter().find(|down| down.peer == peer.id);
+        let is_down = down.is_some_and(|down| u128::from(down.down_ms) >= limit.as_millis());
+        match self.stores.entry(peer.store) {
+            Some(entry) => entry.state() == StoreState::Tombstone || (is_down && entry.silence(self.now) >= limit),
+            None if self.stores.was_deleted(peer.store) => self.is_deleted(peer.store),
+            None => {
+                mark!(self.points, site::STORE_OF_A_REPLICA_NEVER_REGISTERS, is_down);
+                is_down
             }
         }
     }

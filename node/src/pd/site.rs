@@ -37,6 +37,8 @@ failpoints::sites! {
         REPLICA_ON_A_REMOVED_STORE: Mark = "replica-on-a-removed-store";
         /// A region has a replica on a store whose record the driver has deleted.
         REPLICA_ON_A_DELETED_STORE: Mark = "replica-on-a-deleted-store";
+        /// A replica counts as lost, because its store has neither answered the leader nor registered.
+        STORE_OF_A_REPLICA_NEVER_REGISTERS: Mark = "store-of-a-replica-never-registers";
         /// A region kept its majority in an unsafe recovery, and still has a TiFlash replica on a failed store.
         REPLICA_ON_A_FAILED_STORE: Mark = "replica-on-a-failed-store";
         /// In an unsafe recovery, only a TiFlash store has reported a region.
