@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use failpoints::mark;
 use node::{
     fact::Fact,
     region::{PeerId, Region, RegionId},
@@ -17,7 +18,10 @@ use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 use harness::verdict::Class;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
-use crate::event::{Body, Event, Exit, NodeId, SimulatorEvent, Topic};
+use crate::{
+    event::{Body, Event, Exit, NodeId, SimulatorEvent, Topic},
+    site::check as site,
+};
 
 pub const CLEAN_RESTART_KEEPS_REGIONS: CheckSpec<Store> = CheckSpec {
     name: "clean-restart-keeps-regions",
@@ -47,6 +51,8 @@ struct Written {
     is_retired: bool,
     /// The store has not finished its start. It then obeys a request to stop without a shutdown.
     is_starting: bool,
+    /// The number of the event that last started the process.
+    started_at: u64,
     /// The regions that the store has found since its start.
     found: SortedVectorSet<RegionId>,
 }
@@ -60,7 +66,7 @@ struct Record {
 }
 
 impl Check<Store> for CleanRestartKeepsRegions {
-    fn on(&mut self, event: &Event, _: &CheckContext) -> Judged {
+    fn on(&mut self, event: &Event, context: &CheckContext) -> Judged {
         match &event.body {
             Body::Node(Fact::Region(region::Fact::Changed { region, peer, .. })) if region.is_initialized() => {
                 let record = Record { region: region.clone(), peer: *peer, seq: event.seq };
@@ -84,7 +90,9 @@ impl Check<Store> for CleanRestartKeepsRegions {
                 Ok(())
             }
             Body::Simulator(SimulatorEvent::ProcessStarted { .. }) => {
-                self.store(event).is_starting = true;
+                let store = self.store(event);
+                (store.is_starting, store.found) = (true, SortedVectorSet::new());
+                store.started_at = event.seq;
                 Ok(())
             }
             Body::Simulator(SimulatorEvent::ProcessExited { cause }) => {
@@ -118,6 +126,12 @@ impl Check<Store> for CleanRestartKeepsRegions {
                 let store = self.store(event);
                 store.is_starting = false;
                 if !std::mem::take(&mut store.has_stopped) {
+                    // A crash may take a region that was not durable yet. The next restart is not to blame for that.
+                    let is_left =
+                        |id: &RegionId, record: &Record| store.found.contains(id) || record.seq > store.started_at;
+                    let is_taken = |(id, record)| !is_left(id, record) && !store.removed.contains(id);
+                    mark!(context.marks(), site::CRASH_TAKES_A_NEW_REGION, store.regions.iter().any(is_taken));
+                    store.regions.retain(|id, record| is_left(id, record));
                     return Ok(());
                 }
                 let is_lost = |(id, _): &(&RegionId, &Record)| !store.removed.contains(id) && !store.found.contains(id);
