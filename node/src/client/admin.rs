@@ -4,6 +4,7 @@
 //! [`Error::Unknown`].
 //!
 //! The client refuses a change of peers after which the majority would need a voter on an unknown store.
+//! It asks the placement driver for the stores, so these changes wait while the placement driver is down.
 //!
 //! A command that adds a replica first locates the region and then allocates the id of the new
 //! peer, again for each attempt. A store only creates a peer whose id is greater than the ids of
@@ -213,7 +214,7 @@ impl Inner {
         replicas: Replicas,
         ask: &MakeAsk<'_>,
     ) -> Result<Result<(CachedRegion, Ask), String>, crate::pd::Error> {
-        let cached = self.locate(key).await?;
+        let mut cached = self.locate(key).await?;
         let keeps_voters = matches!(replicas, Replicas::Stay | Replicas::GainLearner);
         let stores = if keeps_voters { Vec::new() } else { self.pd.all_stores().await? };
         let is_welcome = match replicas {
@@ -224,21 +225,29 @@ impl Inner {
         if !is_welcome {
             return Ok(Err("the store of the new voter is being removed, or gone".into()));
         }
-        let id = if matches!(replicas, Replicas::Stay | Replicas::Change) { 0 } else { self.pd.alloc_ids(1).await? };
-        Ok(match ask(&cached.region, id) {
-            Ok(Ask::ChangePeers(change)) if !keeps_voters && risks_majority(&cached.region, &change, &stores) => {
-                mark!(self.env.points, site::CHANGE_RISKS_THE_MAJORITY);
-                // No store corrects a stale region, because none is asked.
-                self.cache.lock().forget(cached.region.id);
-                Err("the majority would need a voter on an unknown store".into())
+        let needs_id = !matches!(replicas, Replicas::Stay | Replicas::Change);
+        loop {
+            let id = if needs_id { self.pd.alloc_ids(1).await? } else { 0 };
+            match ask(&cached.region, id) {
+                Ok(Ask::ChangePeers(change)) if !keeps_voters && risks_majority(&cached.region, &change, &stores) => {}
+                ask => return Ok(ask.map(|ask| (cached, ask))),
             }
-            ask => ask.map(|ask| (cached, ask)),
-        })
+            // The cached region may be out of date, so ask the placement driver before refusing.
+            let located = self.pd.region(key.clone()).await?;
+            self.cache.lock().learn(located.region, located.leader);
+            let newest = self.locate(key).await?;
+            if newest.region == cached.region {
+                mark!(self.env.points, site::CHANGE_RISKS_THE_MAJORITY);
+                let id = cached.region.id;
+                return Ok(Err(format!("region {id} would need a voter on an unknown store; move that voter first")));
+            }
+            cached = newest;
+        }
     }
 }
 
 /// Whether a change leaves voters on unknown stores, and no majority on the others. A store without a record may have
-/// been deleted, and then nothing repairs the region. An unsafe recovery takes care of the stores that it has buried.
+/// been deleted, and then nothing repairs the region. Tombstones alone are left to an unsafe recovery.
 fn risks_majority(region: &Region, change: &Change, stores: &[Store]) -> bool {
     let is_changed = |peer: &Peer| change.changes.iter().any(|change| change.peer.id == peer.id);
     let votes = |peer: &Peer| matches!(peer.role(), Role::Voter | Role::IncomingVoter);
