@@ -139,11 +139,12 @@ pub(super) fn next_repair(info: &RegionInfo, view: &ClusterView<'_>) -> Option<R
     {
         return Some(Repair::AddVoter { store, replaces: Some(replaced) });
     }
-    // A tombstone store never comes back. Remove its replica even if no other store can take a new
-    // one.
-    let tombstone = voters.iter().find(|peer| view.is_tombstone(peer.store)).filter(|peer| info.can_remove(peer));
-    if let Some(tombstone) = tombstone {
-        return Some(Repair::Remove(**tombstone));
+    // A tombstone store never comes back, and one that never registered has no data. Remove their
+    // replicas even if no other store can take a new one.
+    let never_registered = |peer: &Peer| view.stores.entry(peer.store).is_none() && view.is_lost(info, peer);
+    let useless = voters.iter().find(|peer| view.is_tombstone(peer.store) || never_registered(peer));
+    if let Some(useless) = useless.filter(|peer| info.can_remove(peer)) {
+        return Some(Repair::Remove(**useless));
     }
     if let Some(tiflash_voter) = tiflash_voters.into_iter().find(|peer| info.can_remove(peer)) {
         return Some(Repair::Remove(*tiflash_voter));
@@ -416,6 +417,10 @@ pub(super) mod tests {
             ("a dead store, and no free one", "1 2 3:down", "1 2 3:down", 0, "nothing"),
             ("a tombstone store, and no free one", "1 2 3:tombstone", "1 2 3:down", 0, "remove 3"),
             ("a deleted store, and no free one", "1 2 3:deleted", "1 2 3:down", 0, "remove 3"),
+            ("a store that has not registered yet", "1 2 4", "1 2 3", 0, "nothing"),
+            ("a store that never registers", "1 2 4", "1 2 3:down", 0, "add 4 for 3"),
+            ("a store that never registers, and no free one", "1 2", "1 2 3:down", 0, "remove 3"),
+            ("a learner on a store that never registers", "1 2", "1 2 3:learner-down", 0, "remove 3"),
             ("a surplus replica on a deleted store", "1 2 3:deleted 4", "1 2:pending 3 4", 0, "remove 3"),
             ("the dead replica is already replaced", "1 2 3:down 4", "1 2 3:down 4", 0, "remove 3"),
             ("an offline store", "1 2 3:offline 4", "1 2 3", 0, "add 4 for 3"),

@@ -1,7 +1,7 @@
 //! Checks that the placement driver has a record of every store on which a region has a peer.
 //!
-//! Without a record, the placement driver cannot know whether a peer is lost, so it never replaces the peer. The
-//! checker examines the newest configuration of each region at the end of the run.
+//! A peer on a store without a record is useless, so the placement driver has to remove it. The checker
+//! examines the newest configuration of each region at the end of the run.
 
 use std::sync::Arc;
 
