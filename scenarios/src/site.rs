@@ -23,7 +23,7 @@ failpoints::sites! {
         MAJORITY_LOST_AFTER_THE_REPORTS: Mark = "majority-lost-after-the-reports";
         /// Only lost stores knew a replica of a region.
         REPLICA_IS_FORGOTTEN: Mark = "replica-is-forgotten";
-        /// A store starts without a region that it had created right before a crash.
+        /// A store starts without a region that its crashed process had created.
         CRASH_TAKES_A_NEW_REGION: Mark = "crash-takes-a-new-region";
         /// The placement driver has died before it reported the record of a store.
         RECORD_IS_NOT_REPORTED: Mark = "record-is-not-reported";

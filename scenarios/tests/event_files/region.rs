@@ -78,6 +78,15 @@ fn restarts() -> Vec<Case> {
             run.fact(1, lifecycle::Fact::Stopped { store: 1 }).start(1);
             started(run);
         }),
+        violates(check, "region-lost", "a region survives only the first of two crashes", move |run| {
+            run.changed(1, &region(1, "", "m", 2), "split", 7).crash(1).start(1);
+            run.state_recovered(1, &region(1, "", "m", 2), "normal", 0, 0);
+            started(run);
+            run.crash(1).start(1);
+            started(run);
+            run.fact(1, lifecycle::Fact::Stopped { store: 1 }).start(1);
+            started(run);
+        }),
         violates(check, "region-went-back", "a store finds a region as it was before a split", move |run| {
             stop(run);
             run.start(1).state_recovered(1, &region(1, "", "", 1), "normal", 0, 0);

@@ -55,6 +55,8 @@ struct Written {
     started_at: u64,
     /// The regions that the store has found since its start.
     found: SortedVectorSet<RegionId>,
+    /// The peers that the store has found in any start. They are durable.
+    ever_found: SortedVectorSet<PeerId>,
 }
 
 /// A region as its peer last knew it.
@@ -91,8 +93,7 @@ impl Check<Store> for CleanRestartKeepsRegions {
             }
             Body::Simulator(SimulatorEvent::ProcessStarted { .. }) => {
                 let store = self.store(event);
-                (store.is_starting, store.found) = (true, SortedVectorSet::new());
-                store.started_at = event.seq;
+                (store.is_starting, store.started_at) = (true, event.seq);
                 Ok(())
             }
             Body::Simulator(SimulatorEvent::ProcessExited { cause }) => {
@@ -110,6 +111,7 @@ impl Check<Store> for CleanRestartKeepsRegions {
                     return Ok(());
                 }
                 store.found.insert(region.id);
+                store.ever_found.insert(*peer);
                 if !store.has_stopped && !region.is_initialized() {
                     // A crash has taken the peer back to the time before its first snapshot.
                     store.regions.remove(&region.id);
@@ -126,12 +128,13 @@ impl Check<Store> for CleanRestartKeepsRegions {
                 let store = self.store(event);
                 store.is_starting = false;
                 if !std::mem::take(&mut store.has_stopped) {
-                    // A crash may take a region that was not durable yet. The next restart is not to blame for that.
-                    let is_left =
-                        |id: &RegionId, record: &Record| store.found.contains(id) || record.seq > store.started_at;
-                    let is_taken = |(id, record)| !is_left(id, record) && !store.removed.contains(id);
-                    mark!(context.marks(), site::CRASH_TAKES_A_NEW_REGION, store.regions.iter().any(is_taken));
-                    store.regions.retain(|id, record| is_left(id, record));
+                    // A crash may take a peer that the crashed process had created. The checkers of the raft log know
+                    // whether it was durable. The next restart is not to blame.
+                    let is_taken =
+                        |record: &Record| record.seq < store.started_at && !store.ever_found.contains(&record.peer);
+                    let is_missed = |(id, record)| is_taken(record) && !store.removed.contains(id);
+                    mark!(context.marks(), site::CRASH_TAKES_A_NEW_REGION, store.regions.iter().any(is_missed));
+                    store.regions.retain(|_, record| !is_taken(record));
                     return Ok(());
                 }
                 let is_lost = |(id, _): &(&RegionId, &Record)| !store.removed.contains(id) && !store.found.contains(id);
