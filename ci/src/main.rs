@@ -30,7 +30,6 @@
 //! | `tokens` | the tokens and comments of a source file |
 //! | `cargo` | runs cargo |
 
-#![allow(missing_docs, reason = "only crates that others use document every item")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
 mod archive;

@@ -53,6 +53,8 @@
 //! | `mutation`, `watch` | hooks that let a search fork a run where a mutation or defect first acts |
 //! | `absent` | the stub that replaces `points` in builds without the feature `points` |
 
+#![warn(missing_docs)]
+
 mod action;
 mod defect;
 mod site;
@@ -60,12 +62,10 @@ mod site;
 #[cfg(not(feature = "points"))]
 mod absent;
 #[cfg(feature = "points")]
-#[doc(hidden)]
 pub mod mutation;
 #[cfg(feature = "points")]
 mod points;
 #[cfg(feature = "points")]
-#[doc(hidden)]
 pub mod watch;
 
 use std::pin::Pin;

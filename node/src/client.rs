@@ -104,7 +104,6 @@ impl Client {
     }
 
     /// Returns a client that sends all requests to one store, and follows no redirect.
-    #[doc(hidden)]
     pub fn through(&self, store: StoreId) -> Client {
         Client::with(&self.0.env, self.0.pd.clone(), self.0.options.clone(), Some(store))
     }

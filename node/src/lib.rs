@@ -10,9 +10,6 @@
 //! Functions that open or run a component return a boxed future. Rust compiles an `async fn` in the
 //! crate that awaits it, so the simulator and every test would compile the whole store again.
 
-#![doc(hidden)]
-#![allow(missing_docs, reason = "only crates that others use document every item")]
-
 pub mod cache;
 pub mod client;
 pub mod env;

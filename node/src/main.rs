@@ -4,7 +4,6 @@
 //! This program only parses arguments and sets the exit status. The rest is in the library, which
 //! the simulator runs from the same source. A build with failpoints refuses to serve.
 
-#![allow(missing_docs, reason = "only crates that others use document every item")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
 mod command;
@@ -15,13 +14,10 @@ use clap::{Parser, Subcommand};
 
 use command::{admin, client, pd, store, up};
 
-/// The release that `--version` reports. It differs from the version of this crate, which never changes.
-const RELEASE: &str = "0.8.0";
-
 /// Returns the text of `--version`, which also says whether this build contains failpoints.
 fn version() -> &'static str {
     let points = if failpoints::PRESENT { "present" } else { "absent" };
-    format!("{RELEASE}\npoints: {points}").leak()
+    format!("{}\npoints: {points}", env!("CARGO_PKG_VERSION")).leak()
 }
 
 /// A TiKV-style store and its placement driver

@@ -30,9 +30,6 @@
 //! | `mutations` | mutation testing of the store |
 //! | `bench` | the command `bench`, which measures speed |
 
-#![doc(hidden)]
-#![allow(missing_docs, reason = "only crates that others use document every item")]
-
 pub mod baseline;
 mod bench;
 pub mod budget;

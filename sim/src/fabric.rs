@@ -550,7 +550,6 @@ impl Fabric {
     }
 
     /// Whether no frame with this content gets from one process to another at the moment. Filters see such a frame.
-    #[doc(hidden)]
     pub fn is_blocked(&self, from: ProcessId, to: ProcessId, bytes: &Bytes) -> bool {
         self.core.fabric.chain.lock().0.is_blocked(&Frame { from, to, delivery: Delivery::Lossy, bytes })
     }

@@ -107,6 +107,8 @@
 //! lists the calls to files, sockets, threads and `sleep`, and [`WorldOutcome::expect_finished`]
 //! panics with a message that names them and their replacements.
 
+#![warn(missing_docs)]
+
 // The build script explains how to set this flag.
 #![cfg(madsim)]
 
@@ -115,12 +117,10 @@ mod caller;
 pub mod clock;
 pub mod cluster;
 pub mod disk;
-#[doc(hidden)]
 pub mod entropy;
 pub mod event;
 mod event_queue;
 pub mod fabric;
-#[doc(hidden)]
 pub mod fork;
 mod heap;
 pub mod latency;
@@ -131,7 +131,6 @@ pub mod runner;
 mod sim_env;
 pub mod simulation;
 mod task;
-#[doc(hidden)]
 pub mod trace;
 pub mod world;
 

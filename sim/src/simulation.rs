@@ -314,7 +314,6 @@ impl Simulation {
     }
 
     /// The newest step of the trace, with the present time. That is later if only a timer of the test has fired since.
-    #[doc(hidden)]
     pub fn stamp_now(&self) -> Stamp {
         Stamp { true_ns: self.true_ns(), ..self.stamp() }
     }

@@ -17,9 +17,6 @@
 //! The engine does not interpret keys, with one exception: compaction drops versions of a user key
 //! that are older than the safe point ([`key`], [`record`]).
 
-#![doc(hidden)]
-#![allow(missing_docs, reason = "only crates that others use document every item")]
-
 mod batch;
 mod blob;
 mod block;

@@ -11,9 +11,6 @@
 //! The raft log and the engine are not written atomically. Store recovery handles a crash between
 //! the two writes.
 
-#![doc(hidden)]
-#![allow(missing_docs, reason = "only crates that others use document every item")]
-
 mod collect;
 pub mod env;
 pub mod fact;

@@ -10,9 +10,6 @@
 //!
 //! The defects `titan-323` and `titan-329` change the formats in the engine, not in this table.
 
-#![doc(hidden)]
-#![allow(missing_docs, reason = "only crates that others use document every item")]
-
 pub mod defects;
 pub mod test_defects;
 

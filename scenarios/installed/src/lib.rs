@@ -33,8 +33,6 @@
 //! statuses, and `run/workloads/keys/event_line` recognises a `cas` mismatch by its text. `log_tail/classify` searches
 //! error messages for setup mistakes, which can change a verdict.
 
-#![doc(hidden)]
-
 mod check;
 mod client;
 mod commands;

@@ -16,6 +16,8 @@
 //! | `check` | the checker: each batch is durable and atomic |
 //! | `run` | runs a plan: boot, power loss, boot and so on |
 
+#![warn(missing_docs)]
+
 mod bench;
 mod check;
 mod cli;
@@ -65,7 +67,6 @@ macro_rules! test {
 }
 
 /// The body of a test that [`test!`] makes.
-#[doc(hidden)]
 pub fn run_test<S: Storage>(path: &str) {
     match machine::role() {
         machine::Role::Outside => run::test(path),

@@ -45,7 +45,6 @@ impl Image {
     }
 
     /// Writes the image as JSON. It is not generic, so that this optimised crate compiles the loops.
-    #[doc(hidden)]
     pub fn write_json(&self, out: &mut io::BufWriter<fs::File>) -> io::Result<()> {
         Ok(serde_json::to_writer(out, self)?)
     }
@@ -113,7 +112,6 @@ impl Disk {
     }
 
     /// Works like [`Self::lay_out`], but moves the `salvaged` files into place instead of writing them.
-    #[doc(hidden)]
     pub fn lay_out_with(self, folder: &Path, salvaged: &Salvaged) -> io::Result<Self> {
         let mut disk = Self::new(fs::metadata(folder)?.ino());
         let Node { mode, ref attributes, .. } = self.nodes[&self.root];

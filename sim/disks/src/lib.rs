@@ -27,8 +27,6 @@
 //! | `contents` | the bytes of a file |
 //! | `salvage` | reuses real files after a power loss |
 
-#![doc(hidden)]
-
 mod choose;
 mod contents;
 mod describe;
@@ -53,7 +51,6 @@ pub use image::Image;
 pub use lost_files::FileLoss;
 pub use model::{DiskModel, Survivors};
 pub use other::{Losses, Lost, OtherLoss, OtherLosses, PowerLoss, Wanted};
-#[doc(hidden)]
 pub use salvage::Salvaged;
 
 /// The number of a file, which names keep when they change.
@@ -180,14 +177,12 @@ impl Disk {
 
     /// The files whose end [`Disk::lay_out`] leaves as a hole, and their lengths. The model does not know whether a
     /// program has written the zeros there.
-    #[doc(hidden)]
     pub fn ending_in_zeros(&self) -> impl Iterator<Item = (Inode, u64)> {
         let all = self.nodes.iter().filter(|(_, node)| node.durable.has_implied_zeros());
         all.map(|(inode, node)| (*inode, node.durable.length()))
     }
 
     /// The total size of the files' durable contents, without the holes at their ends.
-    #[doc(hidden)]
     pub fn stored_bytes(&self) -> u64 {
         self.nodes.values().map(|node| node.durable.stored()).sum()
     }

@@ -15,7 +15,6 @@ use crate::{
 
 impl Disk {
     /// Draws which items survive, with a stream for each file. The file system can leave the result behind.
-    #[doc(hidden)]
     pub fn draw_per_file(&self, items: &[Item], model: DiskModel, seed: Seed) -> Vec<bool> {
         // This is the first number, as in `draw`, so both choose the same mode for a seed.
         let mode = seed.stream().below(LOSS_MODES);

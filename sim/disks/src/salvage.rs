@@ -38,7 +38,6 @@ impl Disk {
     /// power loss took from them. `self` is the disk before the loss, and `real` has its files.
     ///
     /// It leaves the files for which `is_followed` is false, because they may have changed without the model knowing.
-    #[doc(hidden)]
     pub fn salvage(
         &self,
         after: &Self,

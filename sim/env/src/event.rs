@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-#[doc(hidden)]
 pub use events::Facts;
 pub use events::NamedEvent;
 

@@ -42,12 +42,12 @@
 //! # }
 //! ```
 
+#![warn(missing_docs)]
+
 pub mod clock;
-#[doc(hidden)]
 pub mod contract;
 pub mod disk;
 pub mod event;
-#[doc(hidden)]
 pub mod memory;
 pub mod net;
 pub mod process;

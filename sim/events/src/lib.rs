@@ -14,8 +14,6 @@
 //! | `table` | the facts of users' systems |
 //! | `message` | what a simulated network did with a message |
 
-#![doc(hidden)]
-
 pub mod field;
 pub mod header;
 mod message;

@@ -13,8 +13,6 @@
 //! | `bodies` | the address ranges in which threads can stall, and the source line of an instruction |
 //! | `stack` | the function at a code offset, and its caller |
 
-#![doc(hidden)]
-
 pub mod bodies;
 mod dwarf;
 mod elf;

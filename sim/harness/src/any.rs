@@ -20,7 +20,6 @@ mod typed;
 
 use std::{marker::PhantomData, time::Duration};
 
-#[doc(hidden)]
 pub use self::{
     backend::{Aim, AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan, Suspect},
     plan::{AnyPlan, AnyUnplanned, PlanningResult},

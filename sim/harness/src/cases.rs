@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 pub const TEST_CHECKER: &str = "test-passes";
 
 /// The entry of `known` that accepts every failed case that experiments show to be a timing assumption.
-#[doc(hidden)]
 pub const TIMING_ASSUMPTIONS: &str = "timing assumptions";
 
 /// The kind of [`Term`](crate::evidence::Term) with which a run reports that a test case failed, but was tolerated
@@ -23,12 +22,10 @@ pub(crate) const RETRIED_CASE: &str = "retried-case";
 pub(crate) const SEPARATORS: [&str; 4] = ["::", ".", "/", " > "];
 
 /// Ends the fingerprint of a file, class or suite that failed outside of its cases.
-#[doc(hidden)]
 pub const WHOLE_GROUP: &str = " as a whole";
 
 /// Starts a clause of a fingerprint such as `parse.large (not part of parse)`. The clause names another case that only
 /// seems to contain the failed one, so that an entry in `known` for that other case does not accept the failure.
-#[doc(hidden)]
 pub const NOT_PART_OF: &str = " (not part of ";
 
 /// The name and result of one test case in one run.

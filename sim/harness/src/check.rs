@@ -49,7 +49,6 @@ pub trait Check<S: System>: Send {
     ///
     /// The first element must be `reported`, extended with whatever the checker knows, such as the key that is wrong.
     /// Any further elements are other problems that the checker found at the same point.
-    #[doc(hidden)]
     fn failures(&mut self, reported: ReportedFailure, event: Option<&Event<S>>) -> Vec<ReportedFailure> {
         let _ = event;
         vec![reported]

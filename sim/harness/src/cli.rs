@@ -22,7 +22,6 @@
 //!
 //! No other module of this crate imports this one, uses clap or prints.
 
-#[doc(hidden)]
 pub mod cache;
 mod check;
 mod compare;
@@ -38,9 +37,7 @@ mod help;
 pub mod input;
 mod known;
 mod list;
-#[doc(hidden)]
 pub mod meter;
-#[doc(hidden)]
 pub mod output;
 mod plan;
 mod reference;
@@ -49,9 +46,7 @@ mod report;
 mod run;
 mod seeds;
 mod shrink;
-#[doc(hidden)]
 pub mod state;
-#[doc(hidden)]
 pub mod test;
 mod tested;
 mod worker;
@@ -60,7 +55,6 @@ use std::{panic::AssertUnwindSafe, path::Path, process::ExitCode, sync::Arc};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-#[doc(hidden)]
 pub use self::{run::jobs, seeds::Seeds, tested::Paths};
 pub use crate::exit;
 use crate::{
@@ -71,7 +65,6 @@ use crate::{
     system::System,
     version::RELEASE,
 };
-#[doc(hidden)]
 pub use crate::{
     called,
     pool::{activity, interrupt, worker::is_worker},

@@ -15,7 +15,6 @@ use std::{fmt, ops::Deref, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 pub use events::Value;
-#[doc(hidden)]
 pub use events::wildcard;
 pub use file::{EventSource, FileError, Header};
 pub use simulator::{Exit, FileLeft, SimulatorEvent, file_events, path_matches};

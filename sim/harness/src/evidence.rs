@@ -122,17 +122,13 @@ pub enum Row {
     /// The run hit the known failure with this fingerprint, and continued.
     Known(String),
     /// A program logged a message that even a short summary must quote, such as the reason for an excused exit.
-    #[doc(hidden)]
     Notice(Term),
     /// The first term names an obligation that two runs with different values meet, such as a shuffle. The second gives
     /// the reason if all have the same. The number is a hash of this run's value.
-    #[doc(hidden)]
     Varies(Term, Term, u16),
     /// Whether the admin operation with this name finished while a machine was down, paused or cut off.
-    #[doc(hidden)]
     FinishedInAbsence(String, bool),
     /// The step with this number (from 1) suspended a thread, but nothing else ran on its machine meanwhile.
-    #[doc(hidden)]
     HeldAlone(usize),
 }
 

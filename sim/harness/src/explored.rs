@@ -48,18 +48,15 @@ pub struct Aim {
     /// Whether the run hit the target.
     pub is_hit: bool,
     /// The kind of target. Pairs leave this at its default.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Target::is_crash_point")]
     pub target: Target,
     /// The steps of the plan that decide whether the target was hit. The planner sets this, and it is cleared once
     /// `is_hit` is known.
-    #[doc(hidden)]
     #[serde(skip)]
     pub steps: Option<AimSteps>,
 }
 
 /// The kind of place at which a plan tries to inject a fault.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -77,7 +74,6 @@ pub enum Target {
 
 /// The two steps of a plan that must take effect for a run to hit a fault target. Steps are numbered from 1, and 0
 /// stands for the start of the run.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AimSteps {
     /// The step that starts the phase in which the target lies, such as an admin command. After that step, the fault

@@ -30,7 +30,6 @@ pub struct ReportedFailure {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cycle: bool,
     /// Whether another checker had already rejected the same event, so that this is no separate failure for `known`.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_repeat: bool,
     /// The rule, subject, machine, exit status and step of the failure.
@@ -140,7 +139,6 @@ impl ReportedFailure {
     }
 
     /// Whether a run is known only if an entry accepts this failure.
-    #[doc(hidden)]
     pub fn needs_known_entry(&self) -> bool {
         self.class.is_violation() && !self.is_repeat
     }

@@ -56,7 +56,6 @@ impl<P> Request<P> {
     }
 
     /// Parses the request's plan.
-    #[doc(hidden)]
     pub fn plan<S: System>(&self) -> Result<Plan<S>, PlanError> {
         Plan::parse(&self.plan, &Vocabulary::of::<S>())
     }

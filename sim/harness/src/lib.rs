@@ -56,72 +56,49 @@
 //! `known` parses fingerprints and causes. The `released` modules parse the evidence and fingerprints of earlier
 //! releases.
 
-#[doc(hidden)]
+#![warn(missing_docs)]
+
 pub mod aiming;
-#[doc(hidden)]
 pub mod any;
-#[doc(hidden)]
 pub mod cache;
-#[doc(hidden)]
 pub mod called;
-#[doc(hidden)]
 pub mod campaign;
-#[doc(hidden)]
 pub mod cases;
 pub mod check;
 pub mod cli;
 pub mod costs;
-#[doc(hidden)]
 pub mod counter;
-#[doc(hidden)]
 pub mod error;
 pub mod event;
-#[doc(hidden)]
 pub mod evidence;
-#[doc(hidden)]
 pub mod exit;
 mod experiment;
-#[doc(hidden)]
 pub mod explored;
-#[doc(hidden)]
 pub mod fact_shares;
-#[doc(hidden)]
 pub mod failure;
-#[doc(hidden)]
 pub mod generate;
-#[doc(hidden)]
 pub mod invocation;
-#[doc(hidden)]
 pub mod isolated;
 mod known;
-#[doc(hidden)]
 pub mod losses;
 mod mutations;
-#[doc(hidden)]
 pub mod notices;
-#[doc(hidden)]
 pub mod obligations;
 pub mod plan;
-#[doc(hidden)]
 pub mod pool;
-#[doc(hidden)]
 pub mod properties;
 mod questions;
 pub mod recorder;
 pub mod registry;
 pub mod renamed;
 pub mod report;
-#[doc(hidden)]
 pub mod result;
 pub mod run;
 pub mod scenario;
-#[doc(hidden)]
 pub mod shapes;
-#[doc(hidden)]
 pub mod shrink;
 pub mod survival;
 pub mod system;
-#[doc(hidden)]
 pub mod text;
 pub mod trigger;
 pub mod verdict;

@@ -22,11 +22,9 @@ const RUNS_MAX: u64 = 80;
 
 /// The line that a report prints instead of listing the lost writes, if the search for them is too expensive to run by
 /// default.
-#[doc(hidden)]
 pub const LEFT_TO_SHRINK: &str = "`shrink` also checks whether lost unsynced writes are the cause";
 
 /// The report line for a failure that follows a power loss, but also occurs if no unsynced write is lost.
-#[doc(hidden)]
 pub const NOTHING_LOST: &str = "no unsynced write needs to be lost: killing the processes is enough";
 
 /// The number of random sets of lost writes that the search tries for each disk model that is safer than the plan's.
@@ -36,7 +34,6 @@ const ATTEMPTS_PER_MODEL: u64 = 10;
 const LISTED_WRITES_MAX: usize = 20;
 
 /// The name under which the simulator counts a file's sync that a fault made fail.
-#[doc(hidden)]
 pub const FAILED_SYNC: &str = "failed-sync";
 
 /// Replaces [`NOTHING_LOST`] after such a fault. No override restores the data of a failed sync.
@@ -62,7 +59,6 @@ pub fn explain_within<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, st
 }
 
 /// The budget of a search for the smallest set of lost writes. A fixed limit on the number of runs always applies, too.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effort {
@@ -77,7 +73,6 @@ pub enum Effort {
 
 /// Returns report lines that say which lost writes cause the plan's failure, within the budget `effort`.
 /// `least_safe_model` is the least safe disk model that any of the plan's power losses uses.
-#[doc(hidden)]
 pub fn explain_with<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, effort: Effort) -> Vec<String> {
     let erased = AnyPlan::from_typed(plan);
     let system = erased.system;

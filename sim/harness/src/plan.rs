@@ -38,10 +38,8 @@ mod review;
 mod spaces;
 pub mod step;
 pub mod vocabulary;
-#[doc(hidden)]
 pub mod written;
 
-#[doc(hidden)]
 pub use self::recorded_failure::RecordedFailure;
 pub use self::{
     action::{Action, Kind, KindField},
@@ -55,7 +53,6 @@ pub use self::{
     step::{FactValue, On, Step, When},
     vocabulary::{FactSpec, FieldKind, Vocabulary, Words},
 };
-#[doc(hidden)]
 pub use self::{kernel::KernelVersions, needs::Needs};
 
 pub(crate) use self::{parse::decode_utf8, print::to_toml_comment, review::Remark};

@@ -102,7 +102,6 @@ pub fn lines(points_reached: &BTreeMap<String, u64>) -> Vec<String> {
 
 /// Returns summary lines for the programs' assertions. They list every assertion that failed, every required one that
 /// no run reached, and the first few others.
-#[doc(hidden)]
 pub fn summary_lines(evidence: &Evidence) -> Vec<String> {
     /// The maximum number of assertions that the summary lists, besides those that failed or were required but never
     /// reached.

@@ -26,7 +26,6 @@ mod recent_events;
 mod steps;
 pub(crate) mod timeline;
 mod waiting;
-#[doc(hidden)]
 pub mod withheld;
 
 use std::{
@@ -176,7 +175,6 @@ pub struct RecordedRun {
 
 /// The recorder's output for a finished run, from which [`RunResult::new`](crate::result::RunResult::new) builds the
 /// result. It extends the released [`RecordedRun`] with data for which that type has no fields.
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct Record {
     /// The violation, statistics and timeline. Its coverage does not include the evidence.
@@ -386,7 +384,6 @@ impl<S: System> EventRecorder<S> {
     }
 
     /// Returns whether [`RunOptions::log`] asks for the full timeline, rather than for the logs of the processes.
-    #[doc(hidden)]
     pub fn wants_timeline(&self) -> bool {
         self.inner.lock().full_timeline.as_ref().is_some_and(|full_timeline| full_timeline.was_requested)
     }
@@ -440,7 +437,6 @@ impl<S: System> EventRecorder<S> {
     }
 
     /// Calls `access` with the targets for faults, if this is a recording run. `access` must not use the recorder.
-    #[doc(hidden)]
     pub fn with_targets<T>(&self, access: impl FnOnce(&mut aiming::Recording) -> T) -> Option<T> {
         self.inner.lock().targets.as_mut().map(access)
     }
@@ -451,7 +447,6 @@ impl<S: System> EventRecorder<S> {
     }
 
     /// Returns how often all checkers together have tested their properties.
-    #[doc(hidden)]
     pub fn reached(&self) -> u64 {
         self.inner.lock().checks.reached()
     }
@@ -476,7 +471,6 @@ impl<S: System> EventRecorder<S> {
 
     /// Ends the run with a violation that no checker can detect, such as an unmet `expect` step. An earlier violation
     /// takes precedence.
-    #[doc(hidden)]
     pub fn report_violation(&self, violation: Violation, at: Stamp) {
         let violation = Violation { time_ns: at.time_ns, ..violation };
         self.inner.lock().violation.get_or_insert(ViolationRecord { violation, step: at.step, time_ns: at.time_ns });
@@ -503,7 +497,6 @@ impl<S: System> EventRecorder<S> {
 
     /// Takes everything that was collected during the run, including its evidence and failures as typed data. Call it
     /// once, when the run is over.
-    #[doc(hidden)]
     pub fn take_record(&self) -> Record {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;

@@ -5,7 +5,6 @@
 //!
 //! A corpus stores failures and evidence as data, so rewording a message does not break it.
 
-#[doc(hidden)]
 pub mod cause;
 mod released;
 
@@ -82,26 +81,21 @@ pub struct RunResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// The file that has the state instead, on its way from a run to the pool.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_file: Option<std::path::PathBuf>,
     /// The writes that each power loss dropped. Empty unless [`RunOptions::losses`](crate::RunOptions::losses) is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<PowerLoss>,
     /// The bytes that the disks held at their last boot, or received later. A trace does not show their cost.
-    #[doc(hidden)]
     #[serde(default)]
     pub disk_bytes: u64,
     /// The `caused by` parts of the `known` entry that accepts the failure, which control runs confirmed.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub confirmed_parts: Vec<String>,
     /// A sentence for each known bug that the failure matches or resembles.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
     /// The steps that fresh seeds have confirmed as the cause. Commands fill this in.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<Box<Proof>>,
 }
@@ -123,31 +117,24 @@ pub struct Story {
     /// the run arrived late.
     pub may_be_late: bool,
     /// The files that the likeliest faults damaged, and the new warnings in the logs, as lines of the report.
-    #[doc(hidden)]
     #[serde(default)]
     pub damage: Vec<String>,
     /// The zero-based index of the step that probably did the damage, if the run has direct evidence for one.
-    #[doc(hidden)]
     #[serde(default)]
     pub damaging_step: Option<usize>,
     /// The disk model and the plan's other choices, such as `disk = posix`.
-    #[doc(hidden)]
     #[serde(default)]
     pub settings: Vec<String>,
     /// The results of the extra runs that searched for the cause, as lines of the report. Commands fill this in.
-    #[doc(hidden)]
     #[serde(default)]
     pub experiments: Vec<String>,
     /// The faults that affected files, the likeliest cause first.
-    #[doc(hidden)]
     #[serde(default)]
     pub file_damages: Vec<FileDamage>,
     /// The step without which a rerun passes. Commands fill this in.
-    #[doc(hidden)]
     #[serde(default)]
     pub guilty: Option<GuiltyStep>,
     /// Whether an experiment reproduced the failure without any power loss, so that lost writes cannot be its cause.
-    #[doc(hidden)]
     #[serde(default)]
     pub fails_without_power_loss: bool,
 }
@@ -183,7 +170,6 @@ impl RunResult {
     }
 
     /// Makes the failure at `index` the first one, and so the verdict. The position in the trace stays.
-    #[doc(hidden)]
     pub fn lead_with(&mut self, index: usize) {
         self.failures[..=index].rotate_right(1);
         let ReportedFailure { class, check, fingerprint, message, .. } = self.failures[0].clone();
@@ -254,13 +240,11 @@ impl RunResult {
     }
 
     /// Returns the step without which a rerun passes.
-    #[doc(hidden)]
     pub fn guilty_step(&self) -> Option<&GuiltyStep> {
         self.story.as_ref()?.guilty.as_ref()
     }
 
     /// Returns the fault of the [guilty step](Self::guilty_step), and its file or function.
-    #[doc(hidden)]
     pub fn confirmed_cause(&self) -> Option<&Cause> {
         self.guilty_step()?.cause.as_ref()
     }

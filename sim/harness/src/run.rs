@@ -34,11 +34,9 @@ pub const WORKER_DEFECTS: &[&str] =
 pub const RUN_TIMEOUT: &str = "run-timeout";
 
 /// The [`Verdict::check`] of a run whose files exceeded the space that they may use on the host.
-#[doc(hidden)]
 pub const DISK_SPACE: &str = "disk-space";
 
 /// The [`Verdict::check`] of a run that proves nothing, because none of its plan's faults had any effect.
-#[doc(hidden)]
 pub const FAULTS_TOOK_EFFECT: &str = "faults-took-effect";
 
 /// Controls what a run checks and records. Only `redraw` and `losses` change what happens in the run.

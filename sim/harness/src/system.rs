@@ -38,10 +38,8 @@ use crate::{
     verdict::Verdict,
 };
 
-#[doc(hidden)]
 pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
 
-#[doc(hidden)]
 pub use crate::known::{FaultLabel, KnownEntry, always_accepts, may_accept};
 pub use named::Named;
 pub use planners::{FalliblePlanner, Planner, Unplanned};
@@ -60,7 +58,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     const NEEDS_SYSTEM_FILE: bool = false;
 
     /// Whether `run` starts processes of its own for the code under test. Otherwise a worker forks for each run.
-    #[doc(hidden)]
     const ISOLATES_RUNS: bool = Self::NEEDS_SYSTEM_FILE;
 
     /// The default real-time limit for one run (`--run-timeout`).
@@ -136,7 +133,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     fn fact_field<'a>(fact: &'a Self::Fact, name: &str) -> Option<Value<'a>>;
 
     /// Returns a sentence that describes an event in reports, or `None` to show the event's name and fields instead.
-    #[doc(hidden)]
     fn fact_in_words(fact: &Self::Fact) -> Option<String> {
         let _ = fact;
         None
@@ -245,25 +241,21 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     }
 
     /// Makes all later runs depend on the kernel's randomness, to test that the `determinism` command notices.
-    #[doc(hidden)]
     fn leak_entropy() {}
 
     /// Returns the generator of random plans, if it needs a recording run. It replaces that of [`System::swarm`].
-    #[doc(hidden)]
     fn aiming() -> Option<Aiming<Self>> {
         None
     }
 
     /// Returns the system's own implementation of the interface that commands call. Without one, commands use the
     /// members of this trait and of `External`.
-    #[doc(hidden)]
     fn backend() -> Option<&'static dyn Backend> {
         None
     }
 
     /// Returns the system's implementation of `External`, the frozen interface for systems that are described by a
     /// system file. Returns `None` for other systems.
-    #[doc(hidden)]
     fn external() -> Option<&'static dyn External<Self>> {
         None
     }
@@ -273,24 +265,20 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// The environment variables that workers of an earlier build need. Replaced by
     /// [`External::earlier_worker_variables`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &[];
 
     /// Whether this binary has the `enter` command. Replaced by [`External::can_enter`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     const CAN_ENTER: bool = false;
 
     /// Parses the system file at `name`, if it is one. Replaced by [`External::read`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn read_setup(name: &Path) -> Option<Result<Self::Setup, Refused>> {
         Self::external()?.read(name)
     }
 
     /// Generates the plan for a setup, a scenario and a seed. Replaced by [`External::plan`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn generate_for(
         setup: &Self::Setup,
@@ -302,7 +290,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     }
 
     /// Returns an infallible function that generates plans for a system file. Replaced by [`External::planner`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn planner(setup: &Self::Setup) -> Option<Planner<Self>> {
         let _ = setup;
@@ -310,7 +297,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     }
 
     /// Returns a function that generates plans for a system file, and may fail. Replaced by [`External::planner`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     #[allow(deprecated, reason = "the default is released")]
     fn fallible_planner(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
@@ -323,7 +309,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// Returns the function that generates plans for `compare`. Replaced by [`External::planner`] with
     /// [`PlansFor::Costs`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     #[allow(deprecated, reason = "the default is released")]
     fn planner_of_costs(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
@@ -332,77 +317,66 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     }
 
     /// Returns what random plans deliberately omit for this system file. Replaced by [`External::left_out`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn left_out_for(setup: &Self::Setup) -> Vec<LeftOut> {
         Self::external().map_or_else(Self::left_out, |external| external.left_out(setup))
     }
 
     /// Returns the rows that `list` prints for this system file. Replaced by [`External::list`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn list_of(setup: &Self::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
         Self::external()?.list(setup, list, pattern)
     }
 
     /// Returns lines that say what a set of runs checked. Replaced by [`External::summary`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn summary(setup: &Self::Setup, coverage: &Coverage) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |external| external.summary(setup, coverage))
     }
 
     /// Returns the names of the host files that a failing run used. Replaced by [`External::used_files`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn used_files(outcome: &Outcome) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |external| external.used_files(outcome))
     }
 
     /// Returns the names of the host files that runs will use. Replaced by [`External::programs`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn programs(setup: &Self::Setup) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |external| external.programs(setup))
     }
 
     /// Converts a recorded file name to its path on this host. Replaced by [`External::place_of_file`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn place_of_file(setup: &Self::Setup, name: &str) -> PathBuf {
         Self::external().map_or_else(|| name.into(), |external| external.place_of_file(setup, name))
     }
 
     /// Returns the file names in the system file's directory. Replaced by [`External::listing`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn listing(setup: &Self::Setup, outcome: Option<&Outcome>) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |external| external.listing(setup, outcome))
     }
 
     /// Returns labels for the parts of a plan that may have caused its failure. Replaced by [`External::ingredients`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
         Self::external()?.ingredients(plan, outcome)
     }
 
     /// Returns the smaller plans that `shrink` tries first. Replaced by [`External::shortcuts`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
         Self::external().map_or_else(Vec::new, |external| external.shortcuts(plan, outcome))
     }
 
     /// Returns a copy of the plan without its faults. Replaced by [`External::without_faults`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
         Self::external()?.without_faults(plan)
     }
 
     /// Returns advice for a plan that also fails without its faults. Replaced by [`External::advice_without_faults`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn advice_without_faults(setup: &Self::Setup, verdict: &Verdict) -> Option<String> {
         Self::external()?.advice_without_faults(setup, verdict)
@@ -410,7 +384,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// Explains why a plan fails, however many runs that takes. Replaced by [`External::explain`] with
     /// [`Asked::Fully`].
-    #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
         Self::external().map_or_else(|| Self::explain(plan), |external| external.explain(plan, Asked::Fully))

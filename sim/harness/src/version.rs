@@ -7,9 +7,8 @@ use std::{
 
 use xxhash_rust::xxh3::Xxh3;
 
-/// The release number that `--version` prints and saved plans record. It differs from this crate's version, which never
-/// changes.
-pub(crate) const RELEASE: &str = "0.8.0";
+/// The release number that `--version` prints and saved plans record.
+pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// The buffer size for hashing the executable. Reading it into memory all at once would cost more than a small run.
 const HASH_BUFFER_BYTES: usize = 1 << 16;

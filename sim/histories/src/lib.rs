@@ -13,8 +13,6 @@
 //! [`reader::read`] reads a history from a file, and [`history::Builder`] builds one from events in memory. [`judge`]
 //! checks it, and [`Explainer`] describes the result. [`reader::read_any`] accepts a file with any kind of history.
 
-#![doc(hidden)]
-
 mod configurations;
 pub mod edn;
 mod event;

@@ -56,7 +56,6 @@ pub enum Ended {
     /// The program made a system call that the machine does not support. The text describes the call.
     Unsupported(String),
     /// Never produced. It exists only because code written for earlier releases refers to it.
-    #[doc(hidden)]
     Static,
     /// All threads were waiting, and nothing could wake them.
     Deadlock,
@@ -159,7 +158,6 @@ impl Machine {
 
     /// Selects the [kernel version](crate::kernel::version) for later boots. The default, which tests of storage
     /// libraries use, is the first version.
-    #[doc(hidden)]
     pub fn set_kernel_version(&mut self, version: u32) {
         self.kernel_version = version;
     }

@@ -44,20 +44,17 @@ impl Cluster {
     }
 
     /// Makes a machine's clocks run `factor` times slower from now on, which stretches all its sleeps and timeouts.
-    #[doc(hidden)]
     pub fn slow_down_clock(&mut self, host: HostId, factor: u64) {
         let now_ns = self.now_ns();
         self.clock(host).slow_down(factor, now_ns);
     }
 
     /// Whether the main thread of any process has read a clock, slept or set a timeout.
-    #[doc(hidden)]
     pub fn has_timed_main_thread(&mut self) -> bool {
         self.memory.kernel().schedule.has_timed_main_thread
     }
 
     /// Returns the simulated time for which all threads will sleep, unless the network or the caller wakes one.
-    #[doc(hidden)]
     pub fn idle_time_ns(&mut self) -> u64 {
         let schedule = &self.memory.kernel().schedule;
         schedule.idle_until_ns().saturating_sub(schedule.now_ns)

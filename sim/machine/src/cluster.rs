@@ -102,9 +102,7 @@ pub use self::{
     used_files::Lineage,
     watches::{FileChange, Message, Watched},
 };
-#[doc(hidden)]
 pub use self::{epilogue::Epilogue, executions::Execution};
-#[doc(hidden)]
 pub use self::{failable_calls::CallAttempt, stalls::*};
 use self::{machines::Host, programs::ProgramState};
 pub use crate::breakpoints::CodeFile;
@@ -355,7 +353,6 @@ impl Cluster {
     ///
     /// Two fixes have their own methods, because old plans can turn them on individually: [`Self::serve_names`] and
     /// [`Self::wake_at_epoll_ctl`].
-    #[doc(hidden)]
     pub fn set_kernel_version(&mut self, version: u32) {
         self.memory.kernel().schedule.set_version(version);
         self.set_seeds(Seeds::new(self.seed.value()));

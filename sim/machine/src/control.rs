@@ -236,7 +236,6 @@ pub fn ask_watched<T: DeserializeOwned>(
 }
 
 /// Works like [`ask_watched`], but large attachments stay out of this process's memory.
-#[doc(hidden)]
 pub fn ask_attached<T: DeserializeOwned>(
     request: &impl Serialize,
     attached: &[Attachment],

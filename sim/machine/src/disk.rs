@@ -13,7 +13,6 @@ use crate::{
     record::{Inode, Operation},
 };
 
-#[doc(hidden)]
 pub use disks::FileLoss;
 pub use disks::{Contents, Disk, DiskModel, Image, Item, Part};
 

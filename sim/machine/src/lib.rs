@@ -48,8 +48,6 @@
 //! | `crash` | unwinds stacks, and names the function in which a process crashed |
 //! | `isolate` | wraps the system calls for namespaces, resource limits, mounts and processes |
 
-#![doc(hidden)]
-
 mod attachment;
 mod attributes;
 mod boot;
@@ -67,7 +65,6 @@ mod memory;
 pub mod native;
 pub mod needs;
 mod output;
-#[doc(hidden)]
 pub mod payloads;
 mod processor;
 mod program;
@@ -84,7 +81,6 @@ use std::io;
 
 pub use shim::{CALLS, Call, Support, kernel};
 
-#[doc(hidden)]
 pub use self::{
     attachment::Attachment,
     control::ask_attached,

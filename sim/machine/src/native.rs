@@ -23,7 +23,6 @@ use std::{
 use rustix::mount::mount_bind_recursive;
 
 pub use self::alone::Alone;
-#[doc(hidden)]
 pub use self::confined::{Confined, Finished};
 use super::{DISK, ErrorContext, MachineError, Program, Workspace, isolate, root};
 

@@ -67,7 +67,6 @@ impl Payloads {
     }
 }
 
-#[doc(hidden)]
 impl Cluster {
     /// Starts keeping the bytes that machines receive and write, for [`Cluster::sightings`].
     pub fn keep_payloads(&mut self) {

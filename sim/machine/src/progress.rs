@@ -67,7 +67,6 @@ pub struct EndlessLoop {
 
 impl Cluster {
     /// Returns the thread that ended the run by computing for too long, if one did.
-    #[doc(hidden)]
     pub fn endless_loop(&self) -> Option<&EndlessLoop> {
         self.progress.endless_loop.as_ref()
     }

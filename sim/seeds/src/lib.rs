@@ -109,7 +109,6 @@ impl Stream {
     }
 
     /// Returns `count` random lower-case letters.
-    #[doc(hidden)]
     pub fn letters(&mut self, count: usize) -> String {
         (0..count).map(|_| char::from(b'a' + self.below(26) as u8)).collect()
     }

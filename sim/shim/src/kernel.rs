@@ -72,14 +72,11 @@ pub mod breakpoints;
 pub mod call;
 pub mod clock;
 pub mod costs;
-#[doc(hidden)]
 pub mod counter;
 pub mod crash;
 pub mod crash_handlers;
 pub mod delays;
-#[doc(hidden)]
 pub mod extents;
-#[doc(hidden)]
 pub mod failable;
 pub mod fault;
 pub mod full;
@@ -96,19 +93,13 @@ pub mod processor;
 mod queues;
 pub mod random;
 pub mod record;
-#[doc(hidden)]
 pub mod refusals;
 pub mod schedule;
-#[doc(hidden)]
 pub mod sharing;
 pub mod signal;
-#[doc(hidden)]
 pub mod sources;
-#[doc(hidden)]
 pub mod stall_points;
-#[doc(hidden)]
 pub mod stalls;
-#[doc(hidden)]
 pub mod streams;
 pub mod test_host;
 pub mod timer;
@@ -116,9 +107,7 @@ pub mod trace;
 pub mod transcript;
 pub mod used;
 pub mod user;
-#[doc(hidden)]
 pub mod version;
-#[doc(hidden)]
 pub mod written;
 
 use costs::Costs;
@@ -172,25 +161,18 @@ pub struct Layout {
     /// The settings and counters for delaying threads after system calls.
     pub delays: delays::Delays,
     /// The file ranges that are allocated but not written.
-    #[doc(hidden)]
     pub extents: extents::Extents,
     /// How often each stable name was given to a process.
-    #[doc(hidden)]
     pub name_counts: streams::NameCounts,
     /// The hashes of the bytes that programs wrote.
-    #[doc(hidden)]
     pub written: written::Written,
     /// The files whose modification times on the host a user's test has seen.
-    #[doc(hidden)]
     pub timed_files: used::Used,
     /// The settings, state and journal of thread stalls.
-    #[doc(hidden)]
     pub stalls: stalls::Stalls,
     /// The instructions before which a thread can stall.
-    #[doc(hidden)]
     pub stall_points: stall_points::StallPointTable,
     /// The memory accesses at stall points, if this run records them.
-    #[doc(hidden)]
     pub sharing: sharing::Sharing,
 }
 
@@ -349,7 +331,6 @@ impl Files {
     }
 
     /// Returns whether a file has had a writable shared mapping since its machine booted.
-    #[doc(hidden)]
     pub fn was_mapped_writable(&self, inode: u64) -> bool {
         inode < self.inodes_used && self.was_mapped_writable[inode as usize]
     }
@@ -392,7 +373,6 @@ impl Files {
     }
 
     /// Resets a file that was never mapped writable to unchanged, for a new boot of its machine.
-    #[doc(hidden)]
     pub fn reset(&mut self, inode: u64) {
         if inode < self.inodes_used {
             let index = inode as usize;

@@ -69,7 +69,6 @@
 //! To see how a call is handled, start at its row in `calls/table`. Before you change `unsafe` code, read `task` and
 //! `guest`, which explain why it is sound.
 
-#![doc(hidden)]
 #![cfg_attr(not(test), no_std)]
 #![allow(unsafe_code, reason = "the shim takes the place of the kernel")]
 #![warn(clippy::undocumented_unsafe_blocks)]

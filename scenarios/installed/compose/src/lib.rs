@@ -17,8 +17,6 @@
 //! | `mounts` | volumes, bind mounts, secrets and configs |
 //! | `words` | splits a command into arguments |
 
-#![doc(hidden)]
-
 mod forms;
 mod join;
 mod keys;
@@ -28,7 +26,6 @@ mod paths;
 mod scope;
 mod service;
 mod variables;
-#[doc(hidden)]
 pub mod words;
 mod yaml;
 

@@ -46,7 +46,6 @@ pub struct Service {
     /// The signal that asks it to stop.
     pub stop_signal: Option<String>,
     /// The time that it then has to stop.
-    #[doc(hidden)]
     pub stop_grace: Option<Duration>,
     /// Whether its standard input stays open. That of a terminal does, also without `stdin_open`.
     pub is_stdin_open: bool,

@@ -13,8 +13,6 @@
 //! | `cache` | caches unpacked images, and detects damage |
 //! | `tree` | an image's file list |
 
-#![doc(hidden)]
-
 mod archive;
 mod cache;
 mod docker;

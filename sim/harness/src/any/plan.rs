@@ -370,7 +370,6 @@ impl AnyPlan {
     }
 
     /// Returns the plan's `known` entries, including those that a command has added.
-    #[doc(hidden)]
     pub fn known_entries(&self) -> &[KnownEntry] {
         &self.body.known_failures
     }

@@ -9,7 +9,6 @@ mod experiments;
 use std::{path::PathBuf, time::Duration};
 
 pub(super) use self::experiments::EARLY_LINES_MAX;
-#[doc(hidden)]
 pub use self::experiments::{Baseline, CaseFailure, CaseStudy, Experiments, Finding};
 use crate::{
     any::{AnyPlan, AnySystem},
@@ -67,14 +66,12 @@ pub struct Args {
 
 impl Args {
     /// Whether the command prints only JSON.
-    #[doc(hidden)]
     pub fn is_json(&self) -> bool {
         self.json
     }
 
     /// Validates the output paths, and installs the signal handler so that Ctrl-C stops the runs gracefully. Returns
     /// the wall-clock timeout for one run.
-    #[doc(hidden)]
     pub fn prepare(&self, system: &'static AnySystem) -> anyhow::Result<Duration> {
         self.server.server()?;
         overwrite::out_folder("--out", &self.out)?;
@@ -137,7 +134,6 @@ pub fn run<S: System>(
 
 /// Runs the plans for a type-erased `setup` with each seed, prints the results, and returns the exit status.
 /// `experiments` diagnoses the failures of a user's test suite, and is `None` for a system under faults.
-#[doc(hidden)]
 pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiments>) -> anyhow::Result<u8> {
     let Args { seed, seeds, pool, fail_fast, out, verbose, json, server } = args;
     let args = run::Args {

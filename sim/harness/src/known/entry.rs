@@ -120,7 +120,6 @@ impl KnownEntry {
     /// Extends the entry to everything that it matched in release 0.5.0, for a test whose case names include their
     /// package, module or suite. That release saw only the names without these parts, so only such short names can
     /// match by prefix.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_old_rules_for_short_names(self) -> Self {
         self.with_rules(Rules::OldForShortNames, SHORT_NAMES_PREFIX)
@@ -141,7 +140,6 @@ impl KnownEntry {
     }
 
     /// Adds a note that names the bug, unless `note` is empty.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_note(self, note: &str) -> Self {
         if note.is_empty() {
@@ -151,20 +149,17 @@ impl KnownEntry {
     }
 
     /// Returns the note that names the bug, on one line.
-    #[doc(hidden)]
     pub fn note(&self) -> Option<String> {
         self.stored.split_once(NOTE_SEPARATOR).map(|(_, note)| inline(note))
     }
 
     /// Whether the entry has a `caused by` part.
-    #[doc(hidden)]
     pub fn blames_fault(&self) -> bool {
         self.interpretations().iter().flat_map(|reading| &reading.cause).any(|part| fault::needs_control(part))
     }
 
     /// Returns a list of `caused by` parts for each way in which the rest of the entry matches a failure. The entry
     /// accepts the failure if control runs confirm all parts of one list.
-    #[doc(hidden)]
     pub fn causes_to_confirm(&self, fingerprint: &str, ingredients: &[String]) -> Vec<Vec<String>> {
         let mut alternatives = Vec::new();
         for (interpretation, _) in self.matching_interpretations(fingerprint) {

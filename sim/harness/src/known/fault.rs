@@ -14,7 +14,6 @@ const PREFIX: &str = "caused by ";
 const EVENT_SEPARATOR: &str = " at ";
 
 /// Describes a fault step in the words of a `known` entry. No field contains a comma.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct FaultLabel {
     /// The kind of step, such as `kill`.

@@ -23,21 +23,17 @@ pub trait Action: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     const KINDS: &'static [Kind];
 
     /// The knobs that the runner of these steps reads. Plans may set them in addition to the system's own.
-    #[doc(hidden)]
     const KNOBS: &'static [KnobSpec] = &[];
 
     /// The roles that the runner of these steps resolves for every system.
-    #[doc(hidden)]
     const ROLES: &'static [&'static str] = &[];
 
     /// Returns the generator that the runner of these steps provides for `small_system!`.
-    #[doc(hidden)]
     fn aiming<S: System<Action = Self, Setup = Named<S>>>() -> Option<Aiming<S>> {
         None
     }
 
     /// Calls `change` on every name of a process or a role in the fields, always in the same order.
-    #[doc(hidden)]
     fn each_process(&mut self, _change: &mut dyn FnMut(&mut String)) {}
 
     /// Returns the name of this action's kind, which is the value of `do` in a plan.
@@ -92,7 +88,6 @@ pub struct KindField {
 }
 
 /// Appends `, key = value` to a step that is being printed.
-#[doc(hidden)]
 pub fn write_field(key: &str, value: &impl Field, out: &mut String) {
     out.push_str(", ");
     out.push_str(key);

@@ -212,7 +212,6 @@ pub trait Field: Sized {
     fn each_time(&mut self, _change: &mut dyn FnMut(&mut Nanos)) {}
 
     /// Calls `change` on each name of a process or a role in the value.
-    #[doc(hidden)]
     fn each_process(&mut self, _change: &mut dyn FnMut(&mut String)) {}
 
     /// Returns simpler values for shrinking to try, each with a description of the change.
@@ -225,7 +224,6 @@ pub trait Field: Sized {
 }
 
 /// Returns `text` as a quoted, single-line TOML string.
-#[doc(hidden)]
 pub fn quoted(text: &str) -> String {
     let mut out = String::new();
     quote(text, &mut out);

@@ -72,7 +72,6 @@ impl KernelVersions {
 
 impl<S: System> Plan<S> {
     /// Returns this plan's knobs (settings) reset to their defaults, except for those that select the simulated kernel.
-    #[doc(hidden)]
     pub fn default_knobs(&self) -> Knobs {
         let mut knobs = self.knobs.clone();
         for name in self.resettable_knobs() {

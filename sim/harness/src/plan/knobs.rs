@@ -31,7 +31,6 @@ pub struct Knob<T> {
 
 impl<T> Knob<T> {
     /// Creates the handle for a row of a knob table. Only [`knobs!`](crate::knobs) should call this.
-    #[doc(hidden)]
     pub const fn new(table: &'static [KnobSpec], row: usize) -> Self {
         Self { table, row, value: PhantomData }
     }
@@ -230,19 +229,16 @@ pub struct Knobs {
 
 impl Knobs {
     /// Whether the plan disables any checker.
-    #[doc(hidden)]
     pub fn disables_checks(&self) -> bool {
         !self.without_checks.is_empty()
     }
 
     /// Returns the version of the simulated kernel, or `None` if the system has no such versions.
-    #[doc(hidden)]
     pub fn kernel(&self) -> Option<u32> {
         self.kernel
     }
 
     /// Replaces the version of the simulated kernel.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_kernel(self, kernel: Option<u32>) -> Self {
         Self { kernel, ..self }
@@ -256,7 +252,6 @@ impl Knobs {
 
     /// Returns the value of a runner's knob. If the system's `table` has a knob of the same name and type, that knob's
     /// default applies.
-    #[doc(hidden)]
     pub fn get_for_runner<T: KnobType>(&self, knob: Knob<T>, table: &[KnobSpec]) -> T {
         let set = self.iter().find(|(name, _)| *name == knob.name()).map(|(_, value)| value);
         let value = set.or_else(|| Some(table.iter().find(|spec| spec.name == knob.name())?.default));
@@ -264,7 +259,6 @@ impl Knobs {
     }
 
     /// Sets a runner's knob, unless the system's `table` has its own knob of that name.
-    #[doc(hidden)]
     pub fn set_for_runner<T: KnobType>(&mut self, knob: Knob<T>, value: T, table: &[KnobSpec]) {
         if table.iter().all(|spec| spec.name != knob.name()) {
             self.set_row(FIRST_RUNNER_ROW + knob.row, knob, value);

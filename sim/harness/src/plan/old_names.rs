@@ -41,7 +41,6 @@ impl<S: System> Plan<S> {
     }
 
     /// Resolves an alias or outdated name of a step kind to its current name. Other names are returned unchanged.
-    #[doc(hidden)]
     pub fn step_name(name: &str) -> &str {
         let aliases = S::Setup::STEP_ALIASES.iter().copied();
         let renamed_steps = all_renamed::<S>().filter(|renamed| renamed.kind == NameKind::Step);

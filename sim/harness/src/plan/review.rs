@@ -58,7 +58,6 @@ impl<S: System> Plan<S> {
     }
 
     /// Returns whether the step at index `position` waits for an event with a field value that can never occur.
-    #[doc(hidden)]
     pub fn awaits_impossible_value(&self, position: usize) -> bool {
         self.impossible_value(position).is_some()
     }

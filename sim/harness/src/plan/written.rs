@@ -42,7 +42,6 @@ pub struct WrittenBytes {
 }
 
 /// How much a plan stores of the hashes of written bytes, which may depend on values that the plan withholds.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SavedHashes {
     /// The total, and a prefix of each part's hash.
@@ -61,7 +60,6 @@ impl WrittenBytes {
     }
 
     /// Limits what a plan stores. Comparisons between two runs still use all hashes.
-    #[doc(hidden)]
     pub fn limit_saved(&mut self, saved: SavedHashes) {
         self.saved = saved;
     }

@@ -68,7 +68,6 @@ impl Drop for Cancellation {
 
 /// Whether the runs that this process is performing should be aborted, because the user interrupted the command or the
 /// command no longer needs their results.
-#[doc(hidden)]
 pub fn should_abort_runs() -> bool {
     happened() || IS_CANCELLED.load(Ordering::Relaxed)
 }

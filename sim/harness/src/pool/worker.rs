@@ -185,7 +185,6 @@ pub fn exit_with_parent_option() -> String {
 ///
 /// Unlike a worker, an arbitrary program does not watch its parent. Requesting the parent-death signal between `fork`
 /// and `exec` would need `unsafe` code, so the command starts a worker that requests it and then executes the program.
-#[doc(hidden)]
 pub fn dependent_command(program: &OsStr) -> Command {
     let mut command = invocation::own_command();
     command.args(["worker", &exit_with_parent_option(), "--"]).arg(program);

@@ -115,19 +115,16 @@ impl<S: System> EventRecorder<S> {
 
     /// Records that the step at index `position` succeeded by timing out: it checked that an event does not occur, like
     /// `forbid`. It then does not count as a step without effect.
-    #[doc(hidden)]
     pub fn step_confirmed_absence(&self, position: usize) {
         self.inner.lock().effects.steps[position].confirmed_absence = true;
     }
 
     /// Appends `advice` to the explanation that reports give if the step at index `position` never begins.
-    #[doc(hidden)]
     pub fn advise_step(&self, position: usize, advice: &str) {
         self.inner.lock().effects.steps[position].not_begun_reason.extend(["; ", advice]);
     }
 
     /// Returns the steps that were executed so far, but had no effect. Steps that never began are not included.
-    #[doc(hidden)]
     pub fn ineffective_steps(&self) -> Vec<IdleStep> {
         let effects = &self.inner.lock().effects;
         effects.idle_steps().into_iter().filter(|idle| effects.steps[idle.step - 1].has_begun).collect()
@@ -153,7 +150,6 @@ impl<S: System> EventRecorder<S> {
 
     /// Calls `visit` with the name of each kind of event that a step is currently waiting for. The recorder is locked
     /// meanwhile, so `visit` must not use it.
-    #[doc(hidden)]
     pub fn for_each_awaited_fact(&self, now_ns: u64, mut visit: impl FnMut(&str)) {
         for step in &self.inner.lock().waiting {
             if step.is_waiting(now_ns) {
@@ -165,21 +161,18 @@ impl<S: System> EventRecorder<S> {
     /// Hands the waiting step at index `position` over to the caller: the recorder stops matching events against it.
     /// The caller then counts the step's events itself, and calls [`EventRecorder::step_is_due`] when the awaited one
     /// occurs.
-    #[doc(hidden)]
     pub fn leave_step_to_run(&self, position: usize) {
         self.with_waiting_step(position, WaitingStep::match_externally);
     }
 
     /// Returns the time at which the step at index `position` stops waiting for its event. Returns `None` if its wait
     /// has not started, or if it waits for no event.
-    #[doc(hidden)]
     pub fn step_waits_until(&self, position: usize) -> Option<u64> {
         self.with_waiting_step(position, |step| step.deadline_ns()).flatten()
     }
 
     /// Ends the wait of the step at index `position`, and executes it. A system calls this when it decides by itself
     /// that the step is due.
-    #[doc(hidden)]
     pub fn step_is_due(&self, position: usize) {
         self.with_waiting_step(position, WaitingStep::mark_due);
         if let Some(runner) = self.runner.get().and_then(Weak::upgrade) {
@@ -188,13 +181,11 @@ impl<S: System> EventRecorder<S> {
     }
 
     /// Sets the process for whose event the step at index `position` waits, if its `on` names a role.
-    #[doc(hidden)]
     pub fn set_awaited_process(&self, position: usize, node: NodeId) {
         self.with_waiting_step(position, |step| step.set_node(node));
     }
 
     /// Returns the process whose event set off the step at index `position`.
-    #[doc(hidden)]
     pub fn reporter(&self, position: usize) -> Option<NodeId> {
         self.with_waiting_step(position, |step| step.reporter()).flatten()
     }

@@ -63,7 +63,6 @@ impl<S: System> LaterViolations<S> {
 impl<S: System> EventRecorder<S> {
     /// If the run's violation comes from the checker `check`, lets the run continue, and returns true. Only that
     /// checker sees the later events, and its violations are withheld.
-    #[doc(hidden)]
     pub fn look_past_violation(&self, check: &'static str) -> bool {
         let mut inner = self.inner.lock();
         let is_from_check = inner.violation.as_ref().is_some_and(|record| record.violation.check == check);
@@ -72,26 +71,22 @@ impl<S: System> EventRecorder<S> {
     }
 
     /// Ends the effect of [`EventRecorder::look_past_violation`].
-    #[doc(hidden)]
     pub fn stop_looking(&self) {
         self.inner.lock().later.check = None;
     }
 
     /// Returns whether a checker has found more since [`EventRecorder::look_past_violation`].
-    #[doc(hidden)]
     pub fn has_later_violations(&self) -> bool {
         !self.inner.lock().later.found.is_empty()
     }
 
     /// Returns the violation that is the run's verdict so far.
-    #[doc(hidden)]
     pub fn violation(&self) -> Option<Violation> {
         Some(self.inner.lock().violation.as_ref()?.violation.clone())
     }
 
     /// Adds withheld failures to a run that has ended at `end`. `is_new` says whether no `known` entry matches a
     /// fingerprint. Returns the time of the withheld failure that became the verdict, if one did.
-    #[doc(hidden)]
     pub fn add_withheld(
         &self,
         withheld: Vec<WithheldFailure<S>>,

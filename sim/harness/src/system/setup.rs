@@ -12,16 +12,13 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     const KEYS: &'static [&'static str];
 
     /// The versions of the simulated Linux kernel, if this system's plans specify one.
-    #[doc(hidden)]
     const KERNELS: Option<crate::plan::KernelVersions> = None;
 
     /// The kinds of steps that take effect even if their event never occurs.
-    #[doc(hidden)]
     const STEPS_WITH_OPTIONAL_EVENT: &'static [&'static str] = &[];
 
     /// Alternative names for kinds of steps, as `(alias, name that Reenact writes)`. Unlike an outdated name, an alias
     /// does not make commands suggest the other name.
-    #[doc(hidden)]
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = &[];
 
     /// Parses the sections from the top level of a plan.
@@ -46,14 +43,12 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     }
 
     /// Returns the [`Setup::known_failures`], parsed into matchers.
-    #[doc(hidden)]
     fn known_entries(&self) -> Vec<super::KnownEntry> {
         self.known_failures().iter().map(|text| super::KnownEntry::parse(text)).collect()
     }
 
     /// Returns all values that a text field can have in events of the kind `fact`, or `None` if it holds free text.
     /// Commands use this to catch a step that waits for an impossible value.
-    #[doc(hidden)]
     fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
         let _ = (fact, field);
         None
@@ -61,7 +56,6 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
 
     /// Returns a text that identifies the system under test. It includes everything in the setup except the location of
     /// its file. A campaign resumes only if this text is unchanged.
-    #[doc(hidden)]
     fn identity(&self) -> String {
         let mut text = String::new();
         for key in Self::KEYS {
@@ -101,7 +95,6 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     ///
     /// There is one item per choice: the label for the picked value in a failure's cause, and a copy of `picked` for
     /// each other value that `self` allows.
-    #[doc(hidden)]
     fn other_choices(&self, picked: &Self) -> Vec<(String, Vec<Self>)> {
         let _ = picked;
         Vec::new()
@@ -109,20 +102,17 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
 
     /// Returns a copy of the setup that runs the current container images instead of the pinned ones, and the programs
     /// in the `--path` and `--upgrade-path` directories, if given.
-    #[doc(hidden)]
     fn renewed(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
         if path.or(upgrade).is_some() { self.with_paths(path, upgrade) } else { Ok(self.clone()) }
     }
 
     /// Returns a sentence for each value that changed after a saved plan pinned it, such as an image tag that now
     /// refers to another image.
-    #[doc(hidden)]
     fn outdated(&self) -> Vec<String> {
         Vec::new()
     }
 
     /// Returns a copy of the setup that reads its files from `directory`, or `None` if it uses no files.
-    #[doc(hidden)]
     fn in_folder(&self, directory: &Path) -> Option<Self> {
         let _ = directory;
         None
@@ -130,7 +120,6 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
 
     /// Returns the name and value of an environment variable to set for all of a command's workers. It gives them a
     /// snapshot of what the command saw when it started, such as the files next to the system file.
-    #[doc(hidden)]
     fn surroundings(&self) -> Option<(&'static str, String)> {
         None
     }

@@ -41,7 +41,6 @@ pub struct Anomaly {
     /// How often the checker has met this kind. It looks for only one cycle, and only one loss.
     pub count: u64,
     /// The element, message or entry that is wrong, or the key of a transaction. `None` if there is no single one.
-    #[doc(hidden)]
     pub subject: Option<Value>,
 }
 

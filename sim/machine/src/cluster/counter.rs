@@ -25,7 +25,6 @@ const UNCOUNTED_CPU_TIME: Duration = Duration::from_secs(3);
 /// The host that replays a plan may be this many times slower than the one that saved it.
 const SLOWER_HOST_FACTOR: u32 = 10;
 
-#[doc(hidden)]
 impl Cluster {
     /// Makes each process on a machine count its jumps once it has something to poll, such as a second thread. Call it
     /// before the first program starts. Kernel versions without the counter ignore this.

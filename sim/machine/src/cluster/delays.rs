@@ -46,7 +46,6 @@ impl Cluster {
 
     /// Makes the chance of delays start afresh with each case of a test. Unless `turn_seed` is zero, cases also start
     /// just before a full second.
-    #[doc(hidden)]
     pub fn follow_cases(&mut self, turn_seed: u64) {
         let cases = &mut self.memory.delays().cases;
         cases.are_followed = true;
@@ -54,26 +53,22 @@ impl Cluster {
     }
 
     /// Notes that a test's output shows the start or the end of a case at `at_ns`.
-    #[doc(hidden)]
     pub fn add_case_boundary(&mut self, at_ns: u64) {
         self.memory.delays().cases.add_boundary(at_ns);
     }
 
     /// From now on, treats each TAP result that a process writes to a pipe or a file as the end of a case.
-    #[doc(hidden)]
     pub fn follow_tap_writes(&mut self) {
         self.memory.delays().cases.has_tap_writes = true;
     }
 
     /// Returns the simulated time at which the latest test case started or will start, or zero if none was seen.
-    #[doc(hidden)]
     pub fn last_case_start_ns(&mut self) -> u64 {
         let cases = &self.memory.delays().cases;
         cases.last_start_ns.max(cases.delayed_start_ns)
     }
 
     /// Returns the simulated times at which the first test cases started.
-    #[doc(hidden)]
     pub fn case_starts_ns(&mut self) -> Vec<u64> {
         self.memory.delays().cases.starts_ns().to_vec()
     }

@@ -28,7 +28,6 @@ pub struct Epilogue {
 
 impl Cluster {
     /// Runs `program` alone, on a machine of its own, for at most `timeout_ns`. The run cannot continue afterwards.
-    #[doc(hidden)]
     pub fn run_epilogue(&mut self, program: &Program, timeout_ns: u64) -> Result<Epilogue, MachineError> {
         self.drain_record();
         let trace = self.memory.kernel().trace;

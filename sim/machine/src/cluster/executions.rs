@@ -4,7 +4,6 @@ use super::Cluster;
 use crate::kernel::record::EXECUTED;
 
 /// A call of `execve`.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Execution {
@@ -28,7 +27,6 @@ impl Execution {
 
 impl Cluster {
     /// Returns the commands that a user's test has executed since the last call.
-    #[doc(hidden)]
     pub fn take_executions(&mut self) -> Vec<Execution> {
         std::mem::take(&mut self.executions)
     }

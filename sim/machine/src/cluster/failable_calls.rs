@@ -8,7 +8,6 @@ use crate::kernel::failable::{CALL_NOTE_PREFIX, Failable, INODE_SUBJECT_PREFIX};
 
 /// A system call that a program is about to make, and that the harness can make fail.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct CallAttempt {
     /// The program that makes the call.
@@ -36,7 +35,6 @@ impl CallAttempt {
     }
 }
 
-#[doc(hidden)]
 impl Cluster {
     /// Selects the system calls that [`Cluster::take_call_attempts`] reports, on the machines that [`Cluster::watch`]
     /// selected. Both arguments have a bit for each kind of [`Failable`] call.
@@ -66,7 +64,6 @@ impl Cluster {
     }
 
     /// Injects an error as [`Cluster::fail_call`] does, but leaves [`Cluster::failed_call_ns`] unchanged.
-    #[doc(hidden)]
     pub fn fail_call_untracked(&mut self) -> bool {
         self.memory.kernel().pace.failable_calls.fail_waiting_call()
     }

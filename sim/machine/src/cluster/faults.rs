@@ -62,7 +62,6 @@ impl Cluster {
 
     /// Returns the time, kind and file of each error that a disk fault caused on a machine. Only a run for a report
     /// records them.
-    #[doc(hidden)]
     pub fn disk_errors(&self, host: HostId) -> &[(u64, Effect, String)] {
         &self.hosts[host as usize].disk_errors
     }

@@ -51,7 +51,6 @@ impl Cluster {
 
     /// Changes [`Cluster::await_entry`] for pattern number `watch`, so that it stops the run when the function returns,
     /// instead of when it is entered.
-    #[doc(hidden)]
     pub fn await_return(&mut self, watch: usize) {
         let (breakpoints, _) = self.memory.breakpoints();
         breakpoints.return_watches |= 1 << watch;

@@ -39,7 +39,6 @@ pub struct Limits {
     pub standstill: Option<Duration>,
     /// If a thread computes for too long, all other threads get to run for this much simulated time. If the thread is
     /// still looping afterwards, its loop counts as endless. With 0, no loop is ever declared endless.
-    #[doc(hidden)]
     pub loop_patience_ns: u64,
 }
 

@@ -152,7 +152,6 @@ impl Cluster {
     }
 
     /// Lets the programs of the first `hosts` machines use 1 to 8 CPUs. Call it once, before adding any machine.
-    #[doc(hidden)]
     pub fn set_cpus(&mut self, count: u32, hosts: usize) -> Result<(), MachineError> {
         if count == 1 {
             return Ok(());
@@ -164,13 +163,11 @@ impl Cluster {
     }
 
     /// Returns the number of system calls that a machine's programs have made.
-    #[doc(hidden)]
     pub fn call_count(&mut self, host: HostId) -> u64 {
         self.memory.kernel().costs[host as usize].calls
     }
 
     /// Returns the features that programs asked for in vain.
-    #[doc(hidden)]
     pub fn refusals(&mut self) -> Refusals {
         self.memory.kernel().schedule.refusals
     }

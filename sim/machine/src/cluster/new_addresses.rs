@@ -15,7 +15,6 @@ use crate::{
 /// The last bytes of new addresses. They lie above those of the default addresses.
 const LAST_BYTES: std::ops::Range<u32> = 101..251;
 
-#[doc(hidden)]
 impl Cluster {
     /// Prepares a machine for [`Cluster::change_address`]. Its names leave `/etc/hosts`, which resolvers cache, so only
     /// the name server knows them. Call it after [`Cluster::serve_names`], and before the first program starts.

@@ -57,7 +57,6 @@ impl Cluster {
     }
 
     /// Makes each later power loss drop all unsynced changes that its disk model allows.
-    #[doc(hidden)]
     pub fn lose_all_unsynced_writes(&mut self) {
         self.loses_all = true;
     }
@@ -84,14 +83,12 @@ impl Cluster {
 
     /// Returns the files that a machine's power loss at `at_ns` changed, apart from those on shared volumes. They are
     /// known only after [`Cluster::keep_payloads`].
-    #[doc(hidden)]
     pub fn lost_files(&self, host: HostId, at_ns: u64) -> &[(String, FileLoss)] {
         let loss = self.hosts[host as usize].lost_files.iter().find(|(loss_ns, _)| *loss_ns == at_ns);
         loss.map_or(&[], |(_, files)| files)
     }
 
     /// Returns the path of the file that the latest operation on a machine's disk changed, if it changed one.
-    #[doc(hidden)]
     pub fn last_changed_path(&self, host: HostId) -> Option<String> {
         let Host { operations, file_names, .. } = &self.hosts[host as usize];
         match &operations.last()?.1 {
@@ -135,7 +132,6 @@ impl Cluster {
     }
 
     /// Returns the bytes that all disks held at their last boot, plus those that calls have written since.
-    #[doc(hidden)]
     pub fn disk_bytes(&mut self) -> u64 {
         self.drain_record();
         let stored: u64 = self.hosts.iter().map(|host| host.disk.stored_bytes()).sum();

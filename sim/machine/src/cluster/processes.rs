@@ -15,7 +15,6 @@ impl Cluster {
     }
 
     /// Returns the PID of each live process of a machine that started with an environment variable, and that value.
-    #[doc(hidden)]
     pub fn variable_values(&mut self, host: HostId, name: &str) -> Vec<(u32, String)> {
         let prefix = format!("{name}=");
         let mut values = Vec::new();
@@ -46,7 +45,6 @@ impl Cluster {
 
     /// Sends a signal to the process with which a program started, but not to its descendants. Returns false if that
     /// process has exited.
-    #[doc(hidden)]
     pub fn signal_first_process(&mut self, program: ProgramId, signal: i32) -> bool {
         let processes = self.program_processes(program);
         let pid = self.programs[program].pid;
@@ -59,7 +57,6 @@ impl Cluster {
     }
 
     /// Sends a signal to all processes of a program. Returns the number of processes.
-    #[doc(hidden)]
     pub fn signal_program(&mut self, program: ProgramId, signal: i32) -> usize {
         let processes = self.program_processes(program);
         for &process in &processes {
@@ -118,7 +115,6 @@ impl Cluster {
 
     /// Adds to [`Cluster::take_deaths`] the processes of a machine that hang in the handler of a crash signal. Call it
     /// at the end of a run.
-    #[doc(hidden)]
     pub fn find_stuck_crash_handlers(&mut self, host: HostId) {
         for process in self.live_processes(host) {
             self.memory.find_stuck_crash_handlers(process);

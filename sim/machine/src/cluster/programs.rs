@@ -65,7 +65,6 @@ pub struct Death {
     /// The stack, innermost frame first, without the frames of the language runtime.
     pub stack: Vec<String>,
     /// The simulated time at which a handler caught the signal, if one did.
-    #[doc(hidden)]
     pub caught_ns: Option<u64>,
 }
 

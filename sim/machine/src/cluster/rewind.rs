@@ -41,7 +41,6 @@ impl Cluster {
     }
 
     /// Returns the latest file operation on a machine's disk since its last boot, and its simulated time.
-    #[doc(hidden)]
     pub fn last_disk_operation(&mut self, host: HostId) -> Option<(u64, &Operation)> {
         let (at_ns, operation) = self.hosts[host as usize].operations.last()?;
         Some((at_ns.saturating_sub(self.date.to_disk_time(0)), operation))

@@ -170,7 +170,6 @@ impl Cluster {
     }
 
     /// Returns the times at which the run's first stalls between Python bytecodes began.
-    #[doc(hidden)]
     pub fn python_stall_times(&mut self) -> Vec<u64> {
         let journal = self.memory.stalls().journal().to_vec();
         let (table, _) = self.memory.stall_points();

@@ -15,7 +15,6 @@ use crate::{
 impl Cluster {
     /// Replaces the seeds that [`Cluster::set_kernel_version`] derived from the run's seed. Call it before setting the
     /// date and adding machines. Does nothing in old versions of the kernel model, whose sources share one seed.
-    #[doc(hidden)]
     pub fn set_seeds(&mut self, seeds: Seeds) {
         if self.memory.kernel().schedule.has_fix(Fix::SeparateStreams) {
             self.memory.kernel().separate_streams(seeds);
@@ -27,7 +26,6 @@ impl Cluster {
 
     /// Says what the next program that starts is for, such as `server`. Its random streams then depend only on its
     /// machine, on this role, and on how many programs with the same role started there before.
-    #[doc(hidden)]
     pub fn set_next_role(&mut self, role: &str) {
         role.clone_into(&mut self.next_role);
     }

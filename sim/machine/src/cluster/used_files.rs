@@ -97,7 +97,6 @@ impl Cluster {
     }
 
     /// Returns the files whose modification times on the host a user's test has seen, under the paths that it sees.
-    #[doc(hidden)]
     pub fn timed_files(&mut self) -> Vec<PathBuf> {
         self.memory.timed_files().all().map(|(_, path)| as_path(path).into()).collect()
     }

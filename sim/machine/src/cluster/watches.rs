@@ -163,7 +163,6 @@ impl Cluster {
 
     /// Resumes all of a machine's threads and goroutines that [`Cluster::hold`] suspended. Does nothing in old versions
     /// of the kernel model, which cannot resume them early.
-    #[doc(hidden)]
     pub fn end_holds(&mut self, host: HostId) {
         let kernel = self.memory.kernel();
         if kernel.schedule.has_fix(Fix::LongHolds) {

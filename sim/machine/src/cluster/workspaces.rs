@@ -78,7 +78,6 @@ impl Cluster {
     }
 
     /// Returns the modules that Python has compiled in a machine's copy of the project.
-    #[doc(hidden)]
     pub fn workspace_bytecode(&self, host: HostId) -> crate::Bytecode {
         crate::Bytecode::collect(&self.private_path(host, "disk").join("project"))
     }

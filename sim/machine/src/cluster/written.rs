@@ -20,7 +20,6 @@ const FILES_PER_DIRECTORY: [usize; 4] = [usize::MAX, 16, 4, 1];
 impl Cluster {
     /// Returns the hash of all bytes that programs have written, and the hashes of parts of them. Each part has a
     /// label, such as `etcd on db-1 to /disk/wal`.
-    #[doc(hidden)]
     pub fn written_hashes(&mut self) -> (u64, BTreeMap<String, u64>) {
         let written = self.memory.written();
         let parts: Vec<&Part> = written.parts().collect();

@@ -90,7 +90,6 @@ impl Confined {
     }
 
     /// Runs `command` like [`Confined::run`], but kills it and fails as soon as `is_stopped` returns true.
-    #[doc(hidden)]
     pub fn run_until(&self, command: &Command, is_stopped: fn() -> bool) -> Result<Finished, MachineError> {
         let directory = command.get_current_dir().unwrap_or(Path::new("."));
         let job = Job {

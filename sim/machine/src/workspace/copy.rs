@@ -73,7 +73,6 @@ pub struct Copier {
 
 /// The result of measuring a project, which all runs of a command can share. The default is that of a small project.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct Survey {
     /// Whether the project has so many files that only a few small directories are copied.

@@ -48,10 +48,8 @@ pub struct Shell {
     /// That user's ID, followed by the primary group ID and then the supplementary group IDs.
     pub ids: Vec<u32>,
     /// The directories of a large project that are mounted instead of copied.
-    #[doc(hidden)]
     pub survey: super::Survey,
     /// Python's compiled modules, which are added to the copy of the project.
-    #[doc(hidden)]
     pub bytecode: super::Bytecode,
 }
 

@@ -115,7 +115,6 @@ pub struct Breakpoints {
     /// The plan steps that wait for a function. A step's index here is its bit in each mask of watches.
     watches: [Watch; WATCHES],
     /// A bit mask of the watches that trigger when their awaited function call returns, instead of at its entry.
-    #[doc(hidden)]
     pub return_watches: u64,
     /// The latest function entry or return that triggered a watch.
     triggering_entry: Entered,

@@ -97,7 +97,6 @@ impl Clock {
     }
 
     /// Makes both clocks run `factor` times slower than the simulated time from now on.
-    #[doc(hidden)]
     pub fn slow_down(&mut self, factor: u64, now_ns: u64) {
         self.set_drift(0, now_ns);
         self.drift_ppm = (MILLION as u64 / factor.max(1)).max(1) as i64 - MILLION as i64;

@@ -82,7 +82,6 @@ impl Kernel {
     }
 }
 
-#[doc(hidden)]
 impl Schedule {
     /// Returns the ID of each live thread, and the simulated time that it has spent in what may be an endless loop.
     pub fn computations_ns(&self) -> impl Iterator<Item = (u32, u64)> {

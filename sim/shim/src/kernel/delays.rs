@@ -25,7 +25,6 @@ const GROUPS: u64 = 62;
 
 /// The number of independent ways in which delays and stalls are divided into groups for `shrink`. The first grouping
 /// goes by location, such as the call or the stall point. The others assign each delay or stall individually.
-#[doc(hidden)]
 pub const GROUPINGS: usize = 3;
 
 /// One in this many threads is chosen to be *slow*. Only slow threads are delayed after system calls and mutex unlocks.
@@ -36,7 +35,6 @@ const SLOW_THREAD_ONE_IN: u64 = 3;
 const CALL_COUNT_MAX: u32 = 256;
 
 /// How long before a full second a test case starts, in the runs that let seconds begin inside cases.
-#[doc(hidden)]
 pub const SECOND_LEAD_NS: u64 = 2_000_000;
 
 /// The number of test cases whose start times are kept.
@@ -77,22 +75,18 @@ pub struct Delays {
     /// Whether threads may also switch at each futex wake-up and mutex unlock, and may be delayed at an unlock.
     pub switches: bool,
     /// For each grouping, a bit mask of the groups that `shrink` removed. Their delays and stalls are skipped.
-    #[doc(hidden)]
     pub removed_groups: [u64; GROUPINGS],
     /// For each grouping, a bit mask of the groups in which a delay or stall occurred. `shrink` tries to remove these.
-    #[doc(hidden)]
     pub occurred_groups: [u64; GROUPINGS],
     /// The timed wait that the other threads of its machine may currently stall past.
     pub(crate) deadline: Deadline,
     /// The call counts of the thread in each slot.
     call_counts: [CallCounts; THREADS],
     /// The progress of a standalone test.
-    #[doc(hidden)]
     pub cases: Cases,
 }
 
 /// The state with which the shim's `cases` module follows the cases of a standalone test.
-#[doc(hidden)]
 #[repr(C)]
 #[non_exhaustive]
 pub struct Cases {

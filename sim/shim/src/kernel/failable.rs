@@ -14,7 +14,6 @@ pub const INODE_SUBJECT_PREFIX: &str = "//inode ";
 pub const FAILED_SYNC_NOTE_PREFIX: &str = "\0failed sync ";
 
 /// The text with which the shim reports that it made the rest of an injected short write fail.
-#[doc(hidden)]
 pub const FAILED_WRITE_NOTE: &str = "\0failed write";
 
 /// A kind of system call that can fail even on a healthy machine.

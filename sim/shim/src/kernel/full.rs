@@ -57,9 +57,7 @@ tables! {
     Descriptors => DESCRIPTORS, "open files in one process";
     Breakpoints => POINTS, "functions with a breakpoint, in up to 4096 files";
     Libraries => MAPPED_FILES_MAX, "files with breakpoints in one process";
-    #[doc(hidden)]
     Extents => EXTENTS_MAX, "ranges of `fallocate` in one run";
-    #[doc(hidden)]
     Patches => PATCHES_MAX - 1, "patched bytes of code in one file";
 }
 

@@ -16,7 +16,6 @@
 //! | `table` | a hash table that finds sockets by inode or by port |
 
 pub mod address;
-#[doc(hidden)]
 pub mod envelope;
 mod groups;
 mod ports;

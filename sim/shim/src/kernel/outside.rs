@@ -72,7 +72,6 @@ pub struct Outside {
     /// The bytes that programs wrote to files since the shim last set `wants_space_check`.
     pub(crate) unchecked_bytes: u64,
     /// Whether the harness must measure the space that files use when it next runs.
-    #[doc(hidden)]
     pub wants_space_check: bool,
     /// Whether any Unix socket has had `SO_PASSCRED`. Until then, only `bind` can give one an automatic name.
     pub(crate) passes_credentials: bool,

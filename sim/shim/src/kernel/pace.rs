@@ -65,7 +65,6 @@ pub struct Pace {
     /// For each machine, how many times [`Kernel::end_holds`] has released its suspended threads.
     hold_release_counts: [u32; HOSTS],
     /// The calls that the harness watches before they run, so that it can make them fail.
-    #[doc(hidden)]
     pub failable_calls: FailableCalls,
 }
 
@@ -124,7 +123,6 @@ impl Kernel {
     }
 
     /// Releases all threads and goroutines that `hold` steps have suspended on the machine `host`.
-    #[doc(hidden)]
     pub fn end_holds(&mut self, host: u32) {
         self.pace.hold_release_counts[host as usize] += 1;
         for slot in 0..self.schedule.threads_used {

@@ -87,10 +87,8 @@ pub struct Processor {
     /// Whether the patches also cover the stack checks of Go functions, so that busy goroutines can be preempted.
     pub marks_go: bool,
     /// The number of CPUs besides the first. They only size thread pools, because one thread runs at a time.
-    #[doc(hidden)]
     pub extra_cpus: u32,
     /// The programs of this many machines may use those CPUs.
-    #[doc(hidden)]
     pub hosts_with_extra_cpus: u32,
     files_used: usize,
     patches_used: usize,

@@ -13,7 +13,6 @@ pub const DIED: &str = "died of signal ";
 
 /// The prefix of the text with which the shim tells the harness that a process of a user's test calls `execve`. Its
 /// PID, a space and its parent's PID follow, and then its first arguments. A zero byte ends each of these parts.
-#[doc(hidden)]
 pub const EXECUTED: &str = "\0executes ";
 
 /// In a cluster, the harness runs as soon as the record (the log of file operations and output) grows beyond this size,

@@ -66,11 +66,9 @@ pub const NAMES_CRASH: u32 = 6;
 pub const TRANSCRIBES: u32 = 8;
 
 /// A request to the harness: list the instructions in the running process's code before which a thread can be stalled.
-#[doc(hidden)]
 pub const LISTS_STALL_POINTS: u32 = 9;
 
 /// A request to the harness: check whether a process or a thread ends inside the handler of a crash signal.
-#[doc(hidden)]
 pub const CHECKS_HANDLERS: u32 = 10;
 
 /// XORed into the run's seed for the scheduler, so that its choices are independent of the run's other random streams.
@@ -109,12 +107,10 @@ pub struct Schedule {
     /// The slot of a thread that the harness suspects of looping endlessly. Until the thread makes a system call, it
     /// lets others run at every interrupt, as if it were busy-waiting. This shows whether another thread would end its
     /// loop.
-    #[doc(hidden)]
     pub looping_thread: Option<u32>,
     /// Whether any program uses inotify. If so, every call wakes the threads that wait for a change.
     pub watches_files: bool,
     /// Whether the main thread of any process has read a clock, slept or set a timeout.
-    #[doc(hidden)]
     pub has_timed_main_thread: bool,
     /// The number of anonymous shared mappings created so far. It gives each one a unique [`Key::memory`].
     pub shared_memories: u64,
@@ -161,7 +157,6 @@ pub struct Schedule {
     /// The simulated CPU time that the process in each slot has used.
     pub(super) process_cpu_ns: [u64; PROCESSES],
     /// The settings and the shared state of the jump counter.
-    #[doc(hidden)]
     pub counter: Counter,
     /// For each POSIX timer, the number of further expirations that its last delivered signal stood for.
     pub(crate) timer_overruns: [u32; ALARMS],
@@ -170,7 +165,6 @@ pub struct Schedule {
     pub(crate) idle_spins: [u32; THREADS],
     /// The version of the simulated kernel, which determines the [`Fix`](super::version::Fix)es that apply.
     pub(super) version: u32,
-    #[doc(hidden)]
     pub refusals: super::refusals::Refusals,
 }
 

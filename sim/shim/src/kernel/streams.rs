@@ -88,7 +88,6 @@ impl Streams {
 
 impl Kernel {
     /// Gives each machine, process and thread its own random streams. Call this before any of them exists.
-    #[doc(hidden)]
     pub fn separate_streams(&mut self, seeds: Seeds) {
         // Delays and stalls derive their choices from this setting.
         self.settings.seed = seeds.get(Source::ThreadOrder);
@@ -97,7 +96,6 @@ impl Kernel {
     }
 
     /// Returns the seed of a source. With shared streams, that is the seed of the run.
-    #[doc(hidden)]
     pub fn seed(&self, source: Source) -> u64 {
         self.schedule.seeds().map_or(self.settings.seed, |seeds| seeds.get(source))
     }
@@ -109,7 +107,6 @@ impl Kernel {
     }
 }
 
-#[doc(hidden)]
 impl Schedule {
     /// Returns the seeds of all sources, or `None` if the run has shared streams.
     pub fn seeds(&self) -> Option<Seeds> {

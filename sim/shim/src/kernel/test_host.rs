@@ -93,7 +93,6 @@ impl TestHost {
     }
 
     /// Sets whether the overlays are stored on a real disk, which reuses the inodes of removed files.
-    #[doc(hidden)]
     pub fn set_reuses_inodes(&mut self, reuses_inodes: bool) {
         self.reuses_inodes = reuses_inodes;
     }

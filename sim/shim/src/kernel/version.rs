@@ -127,7 +127,6 @@ impl Fix {
     }
 }
 
-#[doc(hidden)]
 impl Schedule {
     /// Sets the kernel version. Call this before any program runs.
     pub fn set_version(&mut self, version: u32) {

@@ -35,7 +35,6 @@ pub fn spinner() -> ProgressBar {
 }
 
 /// Shows `message` as the progress while `work` runs, and returns its result.
-#[doc(hidden)]
 pub fn during<T>(message: &str, work: impl FnOnce() -> T) -> T {
     let shown = Shown::begin(Work::Other);
     shown.set_message(message.to_owned());

@@ -24,7 +24,6 @@ const CLUSTER_SUBNET_V4: u128 = V4_PREFIX | 10 << 24;
 const CLUSTER_SUBNET_V6: u128 = 0xfd00 << 112;
 
 /// An address in the cluster's subnet that no machine has, so it is routable but never responds: `10.0.0.254`.
-#[doc(hidden)]
 pub const UNASSIGNED_V4: u128 = CLUSTER_SUBNET_V4 | 254;
 
 /// An IP address and a port.

@@ -92,13 +92,11 @@ impl Net {
     }
 
     /// Lets `bind` assign closed ephemeral ports again, unless the seed is zero.
-    #[doc(hidden)]
     pub fn reuse_ports(&mut self, seed: u64) {
         self.port_reuse_seed = seed;
     }
 
     /// Chooses where in the range every machine starts to assign ephemeral ports. The seed zero selects its start.
-    #[doc(hidden)]
     pub fn seed_ephemeral_ports(&mut self, seed: u64) {
         self.last_ephemeral_ports.fill((seed % u64::from(EPHEMERAL_PORTS)) as u16);
     }

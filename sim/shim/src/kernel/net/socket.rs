@@ -155,7 +155,6 @@ pub struct Socket {
     /// The unfinished datagram of a UDP socket.
     pub(crate) cork: Cork,
     /// The position of the `MSG_OOB` byte among the `unsent` bytes, counting from 1, or zero if there is none.
-    #[doc(hidden)]
     pub urgent_position: u32,
 }
 

@@ -106,7 +106,6 @@ impl Schedule {
     }
 
     /// Returns the earliest simulated time at which a thread can run without an action of the harness.
-    #[doc(hidden)]
     pub fn idle_until_ns(&self) -> u64 {
         let is_busy = [Queue::Ready, Queue::Yielded].into_iter().any(|queue| self.queue(queue).next().is_some());
         if is_busy { self.now_ns } else { self.earliest_timeout_ns().min(self.alarm_ns) }
