@@ -49,8 +49,7 @@
 //! | [`site`](Site) | the tables of failpoints |
 //! | [`defect`](Defect) | the tables of historic defects |
 //! | `points` | the failpoints of one node: hits, actions, pauses |
-//! | [`mutation`] | switches for the mutations in a mutation testing build |
-//! | `mutation`, `watch` | hooks that let a search fork a run where a mutation or defect first acts |
+//! | `watch` | lets a search fork a run where a defect first acts |
 //! | `absent` | the stub that replaces `points` in builds without the feature `points` |
 
 #![warn(missing_docs)]
@@ -61,8 +60,6 @@ mod site;
 
 #[cfg(not(feature = "points"))]
 mod absent;
-#[cfg(feature = "points")]
-pub mod mutation;
 #[cfg(feature = "points")]
 mod points;
 #[cfg(feature = "points")]

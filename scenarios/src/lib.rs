@@ -27,7 +27,6 @@
 //! | [`baseline`] | the raft-rs baseline, against which the benchmark measures speed |
 //! | [`program`] | the program `reenact` |
 //! | `forks` | tests many defects by forking a single run |
-//! | `mutations` | mutation testing of the store |
 //! | `bench` | the command `bench`, which measures speed |
 
 pub mod baseline;
@@ -40,7 +39,6 @@ pub mod cluster_state;
 pub mod describe;
 pub mod event;
 mod forks;
-mod mutations;
 pub mod nemesis;
 pub mod pattern;
 pub mod plan;

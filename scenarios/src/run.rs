@@ -7,7 +7,7 @@ use harness::run::{Outcome, RunOptions};
 use crate::{
     check::deadlines,
     cluster::{self, Cluster},
-    describe, mutations,
+    describe,
     nemesis::{AdminClient, StoreHooks},
     plan::Plan,
     sim_env::{self, RunConfig},
@@ -15,7 +15,6 @@ use crate::{
 
 /// Runs a plan on a thread of its own, and waits for the outcome.
 pub fn run(plan: &Plan, options: &RunOptions) -> Outcome {
-    failpoints::mutation::switch_on(mutations::of_plan(&plan.test_defects));
     let setup = &plan.setup;
     let config = RunConfig {
         nodes: cluster::names(plan),

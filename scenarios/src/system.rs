@@ -6,16 +6,14 @@ use failpoints::{Catalog, SiteTable};
 use harness::{
     Event, Outcome, RunOptions, Scenario, System,
     check::CheckSpec,
-    cli::{
-        defects::{self, Mutations},
-        input::Refused,
-    },
+    error::Refused,
     event::{Body, Value},
     plan::{FactSpec, KnobSpec, Words},
     registry::{Entry, List},
     renamed::{NameKind, Renamed},
     report::Subject,
     run::{LeftOut, Target},
+    system::Tried,
     trigger::PatternSpec,
 };
 use node::fact::Fact;
@@ -25,7 +23,7 @@ use crate::{
     catalog, check,
     cluster_state::ClusterState,
     event::{ClientEvent, Topic},
-    forks, mutations, pattern,
+    forks, pattern,
     plan::{Action, Plan, Setup, Workload, knobs, setup::WORKLOAD_KEYS},
     program, run, sim_env,
     sim_env::ContentHash,
@@ -237,12 +235,8 @@ impl System for Store {
         !expects && Excess::of(smaller).is_within(&Excess::of(original))
     }
 
-    fn try_defects(plan: &Plan, defects: &[String]) -> Option<Vec<defects::Tried>> {
+    fn try_defects(plan: &Plan, defects: &[String]) -> Option<Vec<Tried>> {
         Some(forks::try_defects(plan, defects))
-    }
-
-    fn mutations(wanted: &Mutations) -> defects::Ended {
-        mutations::run(wanted)
     }
 
     fn timeline_facts() -> &'static [&'static str] {

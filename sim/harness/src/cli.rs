@@ -129,9 +129,6 @@ enum Command {
     Compare(compare::Args),
     /// Measures how fast random plans find each historic defect
     Defects(defects::Args),
-    /// The earlier name of `defects`
-    #[command(hide = true)]
-    Zoo(defects::Args),
     /// Prints all commands, steps and keys of system files as Markdown
     #[command(hide = true)]
     Reference,
@@ -274,8 +271,7 @@ impl Program {
             Command::Corpus(args) => corpus::corpus(systems, args),
             Command::Shrink(args) => shrink::shrink(systems, args),
             Command::Confirm(args) => confirm::confirm(systems, args),
-            Command::Defects(args) => defects::run_command(systems, args),
-            Command::Zoo(args) => defects::run_zoo_command(systems, args),
+            Command::Defects(args) => defects::defects(systems, args),
             Command::Reference => Ok(reference::reference(systems, self.command())),
             Command::Worker(args) => worker::serve(systems, args),
         }

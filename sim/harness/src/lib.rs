@@ -81,7 +81,6 @@ pub mod invocation;
 pub mod isolated;
 mod known;
 pub mod losses;
-mod mutations;
 pub mod notices;
 pub mod obligations;
 pub mod plan;

@@ -27,7 +27,6 @@ use crate::{
     error::Refused,
     event::{Event, Header, Value},
     losses,
-    mutations::{Ended, Mutations, Tried},
     plan::{Action, FactSpec, KnobSpec, Plan, Words},
     registry::{Entry, List},
     renamed::Renamed,
@@ -222,12 +221,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         None
     }
 
-    /// Runs `defects --mutations`: a mutation test, which checks whether plans detect small automatic changes to the
-    /// system's code. Returns the command's exit status.
-    fn mutations(_: &Mutations) -> Ended {
-        Err(Refused("--mutations: this system has no build with mutations".to_owned()).into())
-    }
-
     /// Returns the names of the facts (events that processes report) to show in the timeline of a failure.
     fn timeline_facts() -> &'static [&'static str] {
         &[]
@@ -388,6 +381,15 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
         Self::external().map_or_else(|| Self::explain(plan), |external| external.explain(plan, Asked::Fully))
     }
+}
+
+/// The result of running a plan with one defect enabled.
+#[derive(Clone, Debug)]
+pub struct Tried {
+    /// The verdict of the run.
+    pub verdict: Verdict,
+    /// The CPU time that the run would need on its own, even if it shared work with the runs of other defects.
+    pub cpu_seconds: f64,
 }
 
 /// An event that a client reports, such as a request or its response.

@@ -15,7 +15,6 @@ mod regressions;
 mod release_0_6;
 mod release_0_7;
 mod released;
-mod released_json;
 mod servers;
 mod systems;
 

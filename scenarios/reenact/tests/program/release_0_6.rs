@@ -1,5 +1,4 @@
-//! Checks that files written by release 0.6.0 are still readable. `released` compares that release's help, and
-//! `released_json` its JSON output.
+//! Checks that files written by release 0.6.0 are still readable.
 
 use std::{path::Path, process::Command};
 

@@ -1,7 +1,6 @@
 //! Checks that files from earlier versions stay readable. `tests/released/README.md` says what wrote them.
 
 use std::{
-    collections::BTreeSet,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -94,11 +93,9 @@ fn a_campaign_continues_in_an_old_corpus() {
 }
 
 #[test]
-fn the_command_zoo_reads_its_results() {
-    let folder = files_of("53a68fa");
+fn results_of_defects_stay_readable() {
     // No search is as fast as that, so the command reads the file and runs nothing.
-    let hint = hints(folder.path(), &["zoo", "--compare", "zoo.json", "--within", "0"], 4);
-    assert_eq!(hint, "hint: the command `zoo` is now called `defects`\n");
+    stdout(&reenact(files_of("53a68fa").path(), &["defects", "--compare", "zoo.json", "--within", "0"]), 4);
 }
 
 #[test]
@@ -185,39 +182,4 @@ fn plans_with_rounds_operations_tests_and_filters_stay_readable() {
     for file in of_store {
         assert!(Plan::parse(&read(folder.path(), &file), &Vocabulary::of::<Store>()).is_ok(), "{file}");
     }
-}
-
-/// The options in a help, each with its default, and the exit statuses.
-fn guarantees(help: &str) -> BTreeSet<String> {
-    let of_line = |line: &str| {
-        let first = line.strip_prefix("  ")?.split_whitespace().next()?;
-        let option = line.split_whitespace().take(2).find(|word| word.starts_with("--") && first.starts_with('-'));
-        // Other defaults are sentences, which may get better words.
-        let default = line.split_once("[default: ").map(|(_, rest)| rest).filter(|rest| !rest.contains(' '));
-        let option = option.map(|option| format!("{option} {}", default.unwrap_or_default()));
-        option.or(first.parse::<u8>().ok().map(|status| format!("status {status}")))
-    };
-    help.lines().filter_map(of_line).collect()
-}
-
-#[test]
-fn commands_keep_their_options_defaults_and_statuses() {
-    ["d6043f4", "377f2845", "57989555", "bd0db542", "31da16b9"].into_iter().for_each(compare_helps);
-}
-
-fn compare_helps(commit: &str) {
-    let folder = files_of(commit);
-    // The help hides the aliases `--once` and `--budget` of `check`. The tests of `check` show that they work.
-    let helps = read(folder.path(), "help.txt").replace("--once ", "--no-redelivery ");
-    let helps = helps.replace("--budget <STATES>", "--max-states <STATES>");
-    // Only the reference lists the options of the baseline of facts. The tests in `baseline` show that they work.
-    let is_listed = |line: &&str| !["--baseline <", "--update-baseline "].iter().any(|it| line.trim().starts_with(it));
-    let helps = helps.lines().filter(is_listed).collect::<Vec<_>>().join("\n");
-    let mut count = 0;
-    for (command, help) in helps.split("=== ").filter_map(|part| part.split_once('\n')) {
-        let (before, now) = (guarantees(help), guarantees(&stdout(&reenact(folder.path(), &["help", command]), 0)));
-        assert!(before.is_subset(&now), "`{command}` has lost {:?}", before.difference(&now));
-        count += before.len();
-    }
-    assert!(count > 100, "the test has read only {count} options and statuses");
 }

@@ -14,14 +14,13 @@ use crate::{
         file::{FileError, Reader},
         readable,
     },
-    mutations::{Ended, Mutations, Tried},
     plan::{Knobs, On, Place, Plan, PlanError, Remark, When, step::describe_step},
     registry::{self, List},
     renamed::Renamed,
     run::LeftOut,
     scenario::{self, GenerateOptions},
     shrink::{self, Attempt, Search},
-    system::{Setup as _, State, System, external},
+    system::{Setup as _, State, System, Tried, external},
 };
 
 /// An object-safe wrapper around the generic functions of a [`System`] and its plans. `PhantomData<S>` implements it.
@@ -98,8 +97,6 @@ pub(crate) trait TypedOperations: Sync {
     /// Runs a plan once with each of `defects` (historical bugs) enabled, and returns the verdict and CPU time of each
     /// run. Returns `None` if the system has no faster way than separate runs.
     fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>>;
-    /// Runs `defects --mutations`, the system's mutation test, and returns the command's exit status.
-    fn mutations(&self, options: &Mutations) -> Ended;
     /// Passes the events in a file to all checkers but the `disabled` ones. The outer error names an unknown checker.
     fn check_events(
         &self,
@@ -314,10 +311,6 @@ impl<S: System> TypedOperations for PhantomData<S> {
 
     fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>> {
         S::try_defects(&plan.typed(), defects)
-    }
-
-    fn mutations(&self, options: &Mutations) -> Ended {
-        S::mutations(options)
     }
 
     fn check_events(

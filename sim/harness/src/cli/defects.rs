@@ -14,7 +14,6 @@ mod report;
 mod search;
 
 pub use self::search::{CONTROLS, with_other_details};
-pub use crate::mutations::{Ended, Mutations, Tried};
 
 use std::path::{Path, PathBuf};
 
@@ -30,7 +29,6 @@ use crate::{
     error::Refused,
     exit,
     pool::worker,
-    system::System,
 };
 
 /// The text at the end of `defects --help`, which explains the exit statuses.
@@ -76,15 +74,6 @@ pub struct Args {
     /// Repeats only searches that took at most this many seeds on average
     #[arg(long, value_name = "N", default_value_t = 40, requires = "compare")]
     within: u64,
-    /// Searches for this many small wrong changes instead, which a program puts into the system
-    #[arg(long, value_name = "N", conflicts_with_all = ["defect", "compare", "out", "bases"], value_parser = clap::value_parser!(u32).range(1..=4000))]
-    mutations: Option<u32>,
-    /// Chooses the small wrong changes
-    #[arg(long, value_name = "N", default_value_t = 1, requires = "mutations")]
-    seed: u64,
-    /// Makes this process search for a part of them
-    #[arg(long, hide = true, requires = "mutations")]
-    part: Option<usize>,
     /// Makes this process search from this seed
     #[arg(long, hide = true)]
     from: Option<u64>,
@@ -97,37 +86,13 @@ pub struct Args {
     /// The process that started this search
     #[arg(long, hide = true)]
     parent: Option<u32>,
-    /// Gives the version of the results its name in the command `zoo`
-    #[arg(skip)]
-    is_zoo: bool,
 }
 
-/// Runs the `defects` command for the system `S` under its earlier name, `zoo`.
-pub fn zoo<S: System>(args: Args) -> Ended {
-    run_zoo_command(Systems::new(&[AnySystem::of::<S>()]), args)
-}
-
-/// Runs the `defects` command under its earlier name, `zoo`. It prints a hint about the new name, and its JSON keeps
-/// the old version key.
-pub(super) fn run_zoo_command(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    output::hint("the command `zoo` is now called `defects`");
-    run_command(systems, Args { is_zoo: true, ..args })
-}
-
-/// Runs the `defects` command for the system `S`: searches for each of its historic bugs, and prints the results.
-pub fn defects<S: System>(args: Args) -> Ended {
-    run_command(Systems::new(&[AnySystem::of::<S>()]), args)
-}
-
-/// Runs the `defects` command, and returns its exit status. Depending on the arguments, it searches for mutations,
-/// serves as a child process, repeats earlier searches, or performs new ones.
-pub(super) fn run_command(systems: Systems, args: Args) -> anyhow::Result<u8> {
+/// Runs the `defects` command, and returns its exit status. Depending on the arguments, it serves as a child
+/// process, repeats earlier searches, or performs new ones.
+pub(super) fn defects(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let tested = TestedSystem::from_file(systems, args.system.as_deref())?;
     let system = tested.system;
-    if let Some(count) = args.mutations {
-        let Args { seed, seconds, json, part, .. } = args;
-        return system.typed.mutations(&Mutations { count, seed, seconds, jobs: jobs(args.jobs), json, part });
-    }
 
     let mut defects = input::validate_defects(system, &args.defect)?;
     if let Some(first_seed) = args.from {
@@ -146,12 +111,12 @@ pub(super) fn run_command(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     let (results, errors) = measure(system, &defects, &args);
     if args.json {
-        output::print(&format!("{}\n", results.to_json(serde_json::to_string, args.is_zoo)?));
+        output::print(&format!("{}\n", serde_json::to_string(&results)?));
     } else {
         output::print(&results.to_table(system));
     }
     if let Some(out) = &args.out {
-        save::write_atomically(out, &(results.to_json(serde_json::to_string_pretty, args.is_zoo)? + "\n"))?;
+        save::write_atomically(out, &(serde_json::to_string_pretty(&results)? + "\n"))?;
     }
     fail_on_search_errors(errors)?;
     Ok(if results.has_failure_without_defect() { exit::VIOLATION } else { exit::PASSED })

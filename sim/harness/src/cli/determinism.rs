@@ -58,7 +58,7 @@ pub struct Args {
     #[arg(value_name = "SCENARIO|SYSTEM.toml")]
     scenarios: Vec<String>,
     /// Seeds to run, both ends included
-    #[arg(long, alias = "seed", value_name = "A..B", default_value = "1..20")]
+    #[arg(long, value_name = "A..B", default_value = "1..20")]
     seeds: Seeds,
     /// Enables a historic defect; repeatable
     #[arg(long, value_name = "ID")]

@@ -75,7 +75,7 @@ fn transactions_are_judged_against_a_model_and_a_cycle_is_drawn() {
 }
 
 #[test]
-fn a_redelivery_is_a_violation_with_the_flag_or_its_alias() {
+fn a_redelivery_is_a_violation_with_the_flag() {
     let folder = folder();
     let operation = |f: &str, argument: &str| {
         let event = |phase: &str, value: &str| format!("{{:process 0 :type :{phase} :f :{f} :value {value}}}\n");
@@ -84,9 +84,7 @@ fn a_redelivery_is_a_violation_with_the_flag_or_its_alias() {
     let history = [operation("enqueue", "1"), operation("dequeue", "nil"), operation("dequeue", "nil")].concat();
     write(folder.path(), "twice.edn", &history);
     output(folder.path(), &["check", "twice.edn"], 0);
-    for flag in ["--no-redelivery", "--once"] {
-        output(folder.path(), &["check", "twice.edn", flag], 1);
-    }
+    output(folder.path(), &["check", "twice.edn", "--no-redelivery"], 1);
 }
 
 #[test]

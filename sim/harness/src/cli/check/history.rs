@@ -46,7 +46,7 @@ pub struct Args {
     #[arg(long)]
     negative_balances: bool,
     /// Requires that a queue never delivers a message twice, or after its acknowledgement
-    #[arg(long, alias = "once")]
+    #[arg(long)]
     no_redelivery: bool,
     /// Gives up on a history after searching this many states; 1,000,000 need about 100 MB. Alias: --budget
     #[arg(long, alias = "budget", value_name = "STATES", default_value_t = 5_000_000)]

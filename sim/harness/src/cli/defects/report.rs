@@ -105,17 +105,6 @@ impl Results {
         Self { version: FORMAT_VERSION, seconds, rows: Vec::new() }
     }
 
-    /// Serializes the results with `serialize`, which selects compact or pretty JSON. `is_zoo` means that the command
-    /// was called by its earlier name, `zoo`. The version is then stored under the key `zoo`, as such callers expect.
-    pub fn to_json(
-        &self,
-        serialize: fn(&Self) -> serde_json::Result<String>,
-        is_zoo: bool,
-    ) -> serde_json::Result<String> {
-        let text = serialize(self)?;
-        Ok(if is_zoo { text.replacen("reenact_defects", "zoo", 1) } else { text })
-    }
-
     /// Checks that this build can repeat the searches in a result file. The format version must match, and unless the
     /// user `selected` specific defects, every defect in the file must exist in this build.
     pub fn check_compatible(&self, system: &AnySystem, selected: &[String]) -> Result<(), String> {

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     any::AnyPlan,
     cli::{meter, tested::TestedSystem},
-    mutations::Tried,
     pool::auxiliary_runs,
     result::RunResult,
     run::{Redraw, RunOptions},
     scenario::GenerateOptions,
+    system::Tried,
 };
 
 /// Says where a search for a historic bug starts, when it gives up, and which failures count as finding the bug.
