@@ -50,7 +50,7 @@ class Planted:
         output = json.loads((trial.directory / "stdout").read_text())
         remarks = ["status 3"] if status == VOID else []
         for failure in output["failures"]:
-            remarks += [f"{failure['scenario']} {failure['seed']}", failure["outcome"]["verdict"]["fingerprint"]]
+            remarks += [f"{failure['scenario']} {failure['seed']}", failure["fingerprint"]]
         if self.name.startswith(CONTROL):
             verdict = Verdict.PASSES if status == PASS else Verdict.FAILS
         else:

@@ -47,11 +47,6 @@ impl Points {
     }
 
     /// Returns [`SetError::Absent`].
-    pub fn set_site(&self, _: &'static Site, _: Actions) -> Result<(), SetError> {
-        Err(SetError::Absent)
-    }
-
-    /// Returns [`SetError::Absent`].
     pub fn off(&self, _site: &str) -> Result<(), SetError> {
         Err(SetError::Absent)
     }

@@ -74,11 +74,6 @@ impl Points {
         self.named(site)?.set(actions)
     }
 
-    /// Sets the actions of a failpoint.
-    pub fn set_site(&self, site: &'static Site, actions: Actions) -> Result<(), SetError> {
-        self.named(site.name())?.set(actions)
-    }
-
     /// Turns a failpoint off. Tasks that are paused there continue.
     pub fn off(&self, site: &str) -> Result<(), SetError> {
         self.named(site)?.clear();

@@ -4,7 +4,6 @@
 //! per component.
 
 mod digest;
-pub mod field;
 #[cfg(feature = "metrics")]
 mod metrics;
 
@@ -18,15 +17,6 @@ pub use events::{FactSpec, Feed, Field, Text, Value};
 #[cfg(feature = "metrics")]
 pub use metrics::METRICS;
 pub use raftlog::fact::{Mark, Marks};
-
-#[expect(deprecated, reason = "a path of the first release")]
-pub use field::FieldSpec;
-
-/// A path of the first release.
-#[deprecated(note = "use `events::Fields`")]
-pub mod read {
-    pub use events::Fields;
-}
 
 /// Defines [`Fact`] from one row for each component.
 macro_rules! components {

@@ -14,10 +14,10 @@ use anyhow::Context;
 use harness::{
     Outcome, RunOptions,
     cli::{
-        exit,
         meter::{median, peak_memory, timed},
         output,
     },
+    exit,
     verdict::Class,
 };
 

@@ -116,11 +116,6 @@ impl Losses {
         self.tiflash_limit_with(&plan.setup.cluster, plan.knobs.get(knobs::PD_REPLICAS) > 1)
     }
 
-    /// Like [`Losses::tiflash_limit_of`], for a cluster whose regions have several voters.
-    pub fn tiflash_limit(&self, cluster: &Cluster) -> Option<u64> {
-        self.tiflash_limit_with(cluster, true)
-    }
-
     fn tiflash_limit_with(&self, cluster: &Cluster, has_several_voters: bool) -> Option<u64> {
         let lost = self.lost.iter().filter(|node| Cluster::is_tiflash(node)).count() as u64;
         let given_up = self.given_up.iter().filter(|node| !Cluster::is_tiflash(node)).count();

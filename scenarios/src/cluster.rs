@@ -254,11 +254,6 @@ impl Member {
         Some(Live { handle, points, store: store.map(|(_, store)| store) })
     }
 
-    /// Makes the disk statistics unreadable or readable.
-    pub fn set_unreadable_stats(&self, unreadable: bool) {
-        self.process.disk().set_io_stats_fail(unreadable);
-    }
-
     /// Sets a failpoint for this incarnation and all later ones.
     pub fn set_failpoint(&self, site: &str, action: &str) -> Result<(), failpoints::SetError> {
         self.machine.set_failpoint(site, action)

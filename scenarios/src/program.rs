@@ -10,7 +10,8 @@ use std::{
 
 use harness::{
     any::AnySystem,
-    cli::{self, Commands, input::Refused},
+    cli::{self, Commands},
+    error::Refused,
 };
 
 use crate::{Store, bench};

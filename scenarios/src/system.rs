@@ -8,9 +8,9 @@ use harness::{
     check::CheckSpec,
     error::Refused,
     event::{Body, Value},
+    migrate::{NameKind, Renamed},
     plan::{FactSpec, KnobSpec, Words},
     registry::{Entry, List},
-    renamed::{NameKind, Renamed},
     report::Subject,
     run::{LeftOut, Target},
     system::Tried,
@@ -225,8 +225,8 @@ impl System for Store {
         vec![List { name: "releases", entries: releases }, List { name: "workloads", entries: workloads }]
     }
 
-    fn read_setup(name: &Path) -> Option<Result<Setup, Refused>> {
-        program::refuse_system_file(name).map(Err)
+    fn refuse_system_file(name: &Path) -> Option<Refused> {
+        program::refuse_system_file(name)
     }
 
     fn may_shrink(original: &Plan, smaller: &Plan) -> bool {

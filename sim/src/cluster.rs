@@ -26,7 +26,7 @@
 //!     .test();
 //! ```
 //!
-//! `docs/your-system.md` is the guide. [`Action`] and [`run`] serve programs that were written for earlier releases.
+//! `docs/your-system.md` is the guide.
 
 mod builder;
 mod commands;
@@ -36,7 +36,6 @@ mod linearizable;
 mod mistakes;
 mod plans;
 mod registers;
-mod released;
 mod script;
 mod setup;
 mod system;
@@ -44,7 +43,6 @@ mod system;
 pub use self::{
     builder::{Call, Cluster, Me, Tolerate},
     invariant::{Checked, Event},
-    released::{Action, run},
     script::Script,
 };
 #[doc(inline)]

@@ -10,9 +10,6 @@ use harness::report::MessageEnd;
 
 use crate::{clock::Segment, process::ProcessId};
 
-/// Released programs use this name.
-pub use harness::report::MessageEnd as Fate;
-
 /// One step of a simulation.
 #[derive(Clone, Debug)]
 pub struct TraceStep {

@@ -24,13 +24,6 @@ impl Latency {
         Latency { min_ns, max_ns, tail_one_in: 0, tail_max_ns: 0 }
     }
 
-    /// Adds a tail: one in `one_in` delays is between `max_ns` and `tail_max_ns`.
-    #[must_use]
-    pub const fn with_tail(mut self, one_in: u64, tail_max_ns: u64) -> Self {
-        (self.tail_one_in, self.tail_max_ns) = (one_in, tail_max_ns);
-        self
-    }
-
     pub(crate) fn draw(&self, stream: &mut Stream) -> u64 {
         if self.tail_one_in > 0 && stream.ratio(1, self.tail_one_in) {
             return stream.range(self.max_ns..=self.tail_max_ns.max(self.max_ns));

@@ -160,15 +160,17 @@ where
     let events = recorded.file.take();
     if uses_sockets.load(Relaxed) {
         let term = Term::new(Term::UNREACHABLE_STEPS, &[&["madsim's sockets"][..], &UNREACHABLE_STEPS].concat());
-        recorded.coverage.points_reached.insert(Row::Gap(term).key(), 1);
+        recorded.evidence.set(Row::Gap(term), 1);
     }
     let lines = ended.trace.lines().map(|lines| lines.join("\n") + "\n").unwrap_or_default();
     // A checker may only have seen the consequences of an earlier panic, so the earliest failure is the verdict.
     if let Some(first) = judged_by_system.first()
         && recorded.violation.take_if(|violation| first.true_ns < violation.time_ns).is_some()
-        && options.log.is_none()
     {
-        recorded.timeline.clear();
+        recorded.failures.clear();
+        if options.timeline.is_none() {
+            recorded.timeline.clear();
+        }
     }
     // A process that has failed is often the reason why the run did not end as it should.
     let failure = failed::failure(&ended.refused_calls, judged_by_system, &config.nodes).or(failure(ended.end));

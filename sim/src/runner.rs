@@ -1,8 +1,7 @@
 //! The cluster runner: the steps and phases of a run that suit every system of several processes.
 //!
-//! Most systems use it through [`Cluster`](crate::Cluster). One that implements [`System`] itself can name its
-//! processes with `harness::small_system!(processes: …)`, import [`Action`], and call [`run`]. One with steps of its
-//! own, such as the built-in store, implements [`Hooks`] and calls [`phases`].
+//! Most systems use it through [`Cluster`](crate::Cluster). One that implements [`System`] itself, such as the
+//! built-in store, implements [`Hooks`] and calls [`phases`].
 //!
 //! | item | job |
 //! |---|---|
@@ -22,7 +21,6 @@ pub mod knobs;
 mod machine;
 mod nemesis;
 mod phases;
-pub(crate) mod processes;
 pub(crate) mod progress;
 pub mod random;
 mod state;
@@ -33,7 +31,6 @@ pub use self::{
     machine::{Incarnation, Machine},
     nemesis::Nemesis,
     phases::phases,
-    processes::run,
     state::{OPERATOR, Runner},
 };
 #[cfg(doc)]

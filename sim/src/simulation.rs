@@ -245,11 +245,6 @@ impl Simulation {
         Process::new(self.core.clone(), cell)
     }
 
-    /// The process with this number.
-    pub fn process_by_id(&self, id: ProcessId) -> Option<Process> {
-        Some(Process::new(self.core.clone(), self.core.cell(id)?))
-    }
-
     /// All processes, in the order in which they were created.
     pub fn processes(&self) -> Vec<Process> {
         let cells = self.core.processes.lock().clone();

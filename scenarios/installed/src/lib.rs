@@ -13,7 +13,6 @@
 //!
 //! | layer | contents |
 //! |---|---|
-//! | `released` | the public types of earlier releases, and their conversion to and from the private ones |
 //! | `commands` | `test`, `init`, `enter`, `open`, `coverage`, `bench`, `doctor`, and the `main` functions |
 //! | `system` | implements the harness's traits, including the hooks that shrink and explain a failure |
 //! | `search` | records what a system does, and generates random plans that aim faults at those events |
@@ -38,20 +37,11 @@ mod client;
 mod commands;
 mod facts;
 mod log_tail;
-mod released;
 mod run;
 mod runners;
 mod search;
 mod spec;
 mod system;
-
-/// The public view of a parsed system file, and the table of the keys that such a file may contain.
-pub mod description {
-    pub use crate::{
-        released::description::{Client, Description, Limits, Node},
-        spec::KEYS,
-    };
-}
 
 pub use self::{
     commands::{
@@ -59,10 +49,10 @@ pub use self::{
         coverage::Args as CoverageArgs,
         doctor::check_host as doctor,
         enter::Args as EnterArgs,
-        entry_points::{alone, inside, main, system},
+        entry_points::{alone, inside, system},
         init::Args as InitArgs,
         open::Args as OpenArgs,
         test::Args as TestArgs,
     },
-    released::Installed,
+    spec::Installed,
 };

@@ -40,7 +40,7 @@ use harness::{
     plan::{FactSpec, KnobSpec},
     registry::{Entry, List},
     run::{LeftOut, Target},
-    system::{PlannerWithEvidence, PlansFor},
+    system::{self, PlansFor},
 };
 
 use self::shrink::{delays, holds};
@@ -74,13 +74,13 @@ impl System for Installed {
     type State = Ledger;
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
-        run::run_plan(plan, options, None).into()
+        run::run_plan(plan, options, None)
     }
 
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
         // The search for lost writes saves none of its runs.
         let disks = if options.losses.is_some() { run::FinalDisks::Dropped } else { run::FinalDisks::InResult };
-        run::run_leaving_disks(plan, options, Some(limit), &disks).into()
+        run::run_leaving_disks(plan, options, Some(limit), &disks)
     }
 
     fn backend() -> Option<&'static dyn Backend> {
@@ -184,7 +184,7 @@ pub fn read_system_file(name: &Path) -> Option<Result<SystemFile, Refused>> {
 
 /// Returns the function that generates a random plan for this system file from a scenario and a seed. `purpose` says
 /// whether the plans are meant to find failures, or to measure costs for `compare`.
-pub fn planner(system: &SystemFile, purpose: PlansFor) -> PlannerWithEvidence<Installed> {
+pub fn planner(system: &SystemFile, purpose: PlansFor) -> system::Planner<Installed> {
     let planner = if purpose == PlansFor::Costs { Planner::new(system).for_compare() } else { Planner::new(system) };
     Box::new(move |scenario, seed, options| planner.plan_with_evidence(scenario, seed, options))
 }

@@ -2,7 +2,7 @@
 
 use harness::{Seed, Stream};
 
-use super::{Action, Cluster, Endpoint, Nanos, Node, On, Plan, PointAction, Release, Sides, Site, Step, When};
+use super::{Action, Endpoint, Nanos, Node, Plan, PointAction, Release, Sides, Site, Step, When};
 
 /// A plan to which a generator adds steps.
 pub struct PlanBuilder {
@@ -40,18 +40,6 @@ impl PlanBuilder {
     /// Adds a step that takes effect some time after the step with this number.
     pub fn after(&mut self, step: u64, wait: Nanos, action: Action) -> u64 {
         self.push(When::After { step, wait }, action)
-    }
-
-    /// Adds a step that takes effect when a process reports a fact.
-    #[deprecated(note = "use `push` with `When::On`")]
-    pub fn on(&mut self, on: On, action: Action) -> u64 {
-        self.push(When::On(on), action)
-    }
-
-    /// The stores with voters that run from the start.
-    #[deprecated(note = "use `Cluster::store` with the numbers up to `Cluster::stores`")]
-    pub fn stores(&self) -> Vec<Node> {
-        (1..=self.plan.setup.cluster.stores).map(Cluster::store).collect()
     }
 }
 

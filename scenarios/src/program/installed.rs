@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use harness::{any::AnySystem, cli::input::Refused};
+use harness::{any::AnySystem, error::Refused};
 
 use super::needs_machine;
 

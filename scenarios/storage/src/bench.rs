@@ -4,7 +4,8 @@
 use anyhow::Context as _;
 use harness::{
     Plan, RunOptions,
-    cli::{exit, meter, output},
+    cli::{meter, output},
+    exit,
     verdict::Class,
 };
 

@@ -6,7 +6,7 @@ use std::{
     process::{Command, ExitCode, Stdio},
 };
 
-use harness::cli::exit;
+use harness::exit;
 
 use crate::library::{Batch, Contents, Error, Storage};
 

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use harness::{
     Seed,
-    cli::{exit, output, state},
+    cli::{output, state},
+    exit,
 };
 
 use crate::{

@@ -5,15 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use harness::{GenerateOptions, History, RunOptions, System as _, scenario};
+use harness::{GenerateOptions, History, RunOptions, System as _};
 use scenarios::{Store, catalog::Scenario, check, plan::Plan, run};
 
 /// The number of seeds within which each defect has to be caught.
 const SEEDS: u64 = 16;
 
 fn histories() -> impl Iterator<Item = (&'static Scenario, &'static History)> {
-    scenario::catalog::<Store>()
-        .into_iter()
+    Store::scenarios()
+        .iter()
+        .copied()
         .flat_map(|scenario| scenario.histories.iter().map(move |history| (scenario, history)))
 }
 

@@ -1,7 +1,7 @@
 //! Tests that run plans from their text: printing and parsing a plan does not change its run, and some plans have known
 //! outcomes.
 
-use harness::{GenerateOptions, RunOptions, event::file, plan::Vocabulary, scenario, verdict::Class};
+use harness::{GenerateOptions, RunOptions, System as _, event::file, plan::Vocabulary, verdict::Class};
 use scenarios::{
     Store,
     event::{Body, ClientEvent, Request, SimulatorEvent},
@@ -15,7 +15,7 @@ fn parse(text: &str) -> Plan {
 
 #[test]
 fn a_printed_and_parsed_plan_gives_the_same_trace() {
-    for scenario in scenario::catalog::<Store>() {
+    for scenario in Store::scenarios() {
         for seed in 1..=3 {
             let plan = (scenario.generate)(seed, &GenerateOptions::default());
             let again = parse(&plan.to_string());

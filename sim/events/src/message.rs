@@ -16,11 +16,3 @@ pub enum MessageEnd {
     /// A fault reset its connection.
     Reset,
 }
-
-/// Released programs use these names.
-#[allow(non_upper_case_globals, missing_docs, reason = "they were variants")]
-impl MessageEnd {
-    pub const Arrived: Self = Self::Delivered;
-    pub const Lost: Self = Self::Dropped;
-    pub const Held: Self = Self::Stalled;
-}

@@ -1,7 +1,6 @@
 //! Records the events of a fault-free run of a Rust system, so that its random plans can aim faults at them.
 //!
-//! A command performs this *recording run* once, in a worker. The released [`RunOptions`](crate::RunOptions) and
-//! [`Outcome`](crate::Outcome) cannot grow, so a log filter requests the recording, and the timeline carries it back.
+//! A command performs this *recording run* once, in a worker.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +9,6 @@ use crate::{
     event::{NodeId, SimulatorEvent},
     run::LeftOut,
 };
-
-/// The value of `RunOptions::log` that requests a recording. No process writes logs under this name.
-pub(crate) const LOG_FILTER: &str = "recording=off";
 
 /// A system with a file per key must not get a target per file.
 const TARGETS_MAX: usize = 1_000;
@@ -25,13 +21,10 @@ pub struct Aiming<S: System> {
     pub generate: fn(u64, &GenerateOptions, Option<&Recording>) -> Plan<S>,
     /// Returns the kinds of steps that the generator omits.
     pub left_out: fn() -> Vec<LeftOut>,
-    /// Whether the system is a `sim::Cluster`. `run` then includes random plans even if it has scenarios, and each of
-    /// its checkers must test something in a large campaign.
-    pub is_declared: bool,
 }
 
 /// The events of a fault-free run.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recording {
     /// The kinds of events that a step can wait for, for each process.
     pub targets: Vec<Target>,
@@ -44,7 +37,7 @@ pub struct Recording {
 }
 
 /// One kind of event in one process.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
     /// The process.
     pub node: NodeId,
@@ -86,14 +79,6 @@ impl Recording {
         if target.count.is_power_of_two() {
             target.times_ns.push(time_ns);
         }
-    }
-
-    pub(crate) fn to_timeline(&self) -> Vec<String> {
-        vec![serde_json::to_string(self).expect("a recording is plain data")]
-    }
-
-    pub(crate) fn from_timeline(timeline: &[String]) -> Option<Self> {
-        serde_json::from_str(timeline.first()?).ok()
     }
 }
 

@@ -2,29 +2,27 @@
 //!
 //! The commands work with [`AnySystem`] and [`AnyPlan`] instead of being generic over [`System`]. This lets one binary
 //! serve several systems, and the commands are compiled only once. The code that is compiled for each system is kept in
-//! `typed` and `released`.
+//! `typed`.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `plan` | a type-erased plan |
 //! | `systems` | the systems in this binary, and which of them a plan file belongs to |
 //! | `backend` | the trait through which commands run plans and query system files |
-//! | `released` | the backend for systems that implement only the released traits |
 //! | `typed` | the operations that need a system's concrete types, such as parsing and shrinking |
 
 mod backend;
 mod plan;
-mod released;
 mod systems;
 mod typed;
 
 use std::{marker::PhantomData, time::Duration};
 
+use self::{backend::WithoutSystemFile, typed::TypedOperations};
 pub use self::{
     backend::{Aim, AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan, Suspect},
     plan::{AnyPlan, AnyUnplanned, PlanningResult},
 };
-use self::{released::ReleasedBackend, typed::TypedOperations};
 pub(crate) use self::{systems::Systems, typed::CheckedFile};
 use crate::{
     evidence::Term,
@@ -41,9 +39,8 @@ pub struct AnySystem {
     pub(crate) needs_system_file: bool,
     /// Whether each run needs a fresh process at fixed addresses. See [`System::ISOLATES_RUNS`].
     pub(crate) forks_runs: bool,
-    /// Whether random plans need a recording run although there is no system file. See [`System::aiming`].
-    pub(crate) aims_faults: bool,
-    /// See [`Aiming::is_declared`](crate::aiming::Aiming::is_declared).
+    /// Whether the system is a `sim::Cluster`. Its random plans [need a recording run](System::aiming), `run` includes
+    /// them even if it has scenarios, and each of its checkers must test something in a large campaign.
     pub(crate) is_declared: bool,
     /// The default real-time limit for one run (`--run-timeout`).
     pub(crate) run_timeout: Duration,
@@ -98,8 +95,7 @@ impl AnySystem {
             name: S::NAME,
             needs_system_file: S::NEEDS_SYSTEM_FILE,
             forks_runs: !S::ISOLATES_RUNS,
-            aims_faults: S::aiming().is_some(),
-            is_declared: S::aiming().is_some_and(|aiming| aiming.is_declared),
+            is_declared: S::aiming().is_some(),
             run_timeout: S::RUN_TIMEOUT,
             command: S::command(),
             setup_keys: S::Setup::KEYS,
@@ -115,7 +111,7 @@ impl AnySystem {
             marks: vocabulary::marks::<S>().map(|mark| mark.name()).collect(),
             faults: S::faults(),
             canary: S::canary(),
-            backend: S::backend().unwrap_or(&ReleasedBackend::<S>(PhantomData)),
+            backend: S::backend().unwrap_or(&WithoutSystemFile),
             typed: &PhantomData::<S>,
         }))
     }

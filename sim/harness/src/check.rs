@@ -418,6 +418,6 @@ fn fill_in_origin<S: System>(mut violation: Violation, spec: &CheckSpec<S>, even
 }
 
 /// Looks up the description of a checker by name.
-pub fn spec<S: System>(name: &str) -> Result<&'static CheckSpec<S>, UnknownCheck> {
+fn spec<S: System>(name: &str) -> Result<&'static CheckSpec<S>, UnknownCheck> {
     S::checks().iter().find(|spec| spec.name == name).ok_or_else(|| UnknownCheck { name: name.to_owned() })
 }

@@ -51,29 +51,19 @@ pub mod test;
 mod tested;
 mod worker;
 
-use std::{panic::AssertUnwindSafe, path::Path, process::ExitCode, sync::Arc};
+use std::{panic::AssertUnwindSafe, process::ExitCode, sync::Arc};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub use self::{run::jobs, seeds::Seeds, tested::Paths};
-pub use crate::exit;
 use crate::{
     any::{AnySystem, Systems},
     error::Refused,
-    invocation, notices,
+    exit, invocation, notices,
     pool::auxiliary_runs,
     system::System,
     version::RELEASE,
 };
-pub use crate::{
-    called,
-    pool::{activity, interrupt, worker::is_worker},
-};
-
-/// The ids of the arguments whose value can be a plan, a system file, a corpus or a system name. [`main_if_named`]
-/// inspects them to decide whether a command line is meant for its system.
-const SYSTEM_SELECTING_ARGUMENTS: [&str; 10] =
-    ["scenarios", "scenario", "before", "files", "file", "system", "plan", "from", "corpus", "tests"];
 
 /// Custom subcommands that a program adds to the built-in ones.
 pub trait Commands: Subcommand {
@@ -164,14 +154,6 @@ pub fn main_of<C: Commands>(systems: &[&'static AnySystem]) -> ExitCode {
     program.execute(&program.command().get_matches_from(invocation::arguments()))
 }
 
-/// Runs the command only if it is meant for system `S`, for a program that also has another command line.
-///
-/// Returns `None`, and does nothing, unless the command is one of `C`, or names a system file, a plan or a corpus of
-/// this system.
-pub fn main_if_named<S: System, C: Commands>() -> Option<ExitCode> {
-    Program::new::<C>(&[AnySystem::of::<S>()]).execute_if_named()
-}
-
 /// One executable's command line: the systems that it can test, and its custom commands. Both are type-erased, so that
 /// the commands are compiled only once.
 struct Program {
@@ -202,31 +184,6 @@ impl Program {
         help::with_groups(complete.mut_subcommand("list", |list| list::with_list_names(list, self.systems)), &scenarios)
     }
 
-    /// Runs the command and returns its exit code, if it is a custom command or one of its arguments refers to this
-    /// program's system. Returns `None` otherwise, and also if the arguments do not parse. The caller can then try
-    /// another command line.
-    fn execute_if_named(&self) -> Option<ExitCode> {
-        let matches = self.command().try_get_matches().ok()?;
-        let (name, arguments) = matches.subcommand()?;
-        // A command such as `corpus` has subcommands, which hold the arguments.
-        let arguments = arguments.subcommand().map_or(arguments, |(_, inner)| inner);
-
-        let system = self.systems.first();
-        let refers_to_system = |value: &Path| match name {
-            "worker" => value == system.name,
-            _ if value.is_dir() => corpus::detect_system(self.systems, value).is_some(),
-            _ => input::is_plan_or_system_file(self.systems, value),
-        };
-        let mut values = SYSTEM_SELECTING_ARGUMENTS.iter().filter_map(|id| arguments.try_get_raw(id).ok()?).flatten();
-        let is_custom = !Command::has_subcommand(name);
-        // The files of `check` are recorded events or histories, so they select no system.
-        if is_custom || (name != "check" && values.any(|value| refers_to_system(value.as_ref()))) {
-            Some(self.execute(&matches))
-        } else {
-            None
-        }
-    }
-
     /// Runs the parsed command, prints its error if there is one, and converts the result to an exit code.
     fn execute(&self, matches: &ArgMatches) -> ExitCode {
         // An uncaught panic would exit with 101, which means that cargo could not build the program.
@@ -250,7 +207,7 @@ impl Program {
             // If we inherited an ignored SIGCHLD, waiting for a child fails. Installing a handler undoes that, for our
             // children too.
             signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default())?;
-            auxiliary_runs::allow_workers();
+            auxiliary_runs::allow_workers(run::requested_timeout(matches));
         }
         if !matches.subcommand_name().is_some_and(Command::has_subcommand) {
             return (self.run_custom_command)(matches);

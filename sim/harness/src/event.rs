@@ -8,7 +8,6 @@ mod facts;
 pub mod file;
 pub mod readable;
 pub mod simulator;
-mod version_1;
 
 use std::{fmt, ops::Deref, sync::Arc};
 

@@ -5,22 +5,17 @@
 //!
 //! Rows hold data, not sentences, so that rewording a message does not break a stored corpus. A system identifies
 //! things such as its workloads by [`Term`]s, and turns a term into text only when a command prints it.
-//!
-//! The released API and the corpora of earlier releases store the rows among the failpoint counts. The `released`
-//! module converts to and from that form.
 
 mod masking;
-pub(crate) mod released;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use self::masking::change_texts;
 use crate::explored::Aim;
 
-/// The kind of a [`Term`] that only wraps a piece of text. Such terms come from the corpora of earlier releases, and
-/// from systems that define no terms of their own.
+/// The kind of a [`Term`] that only wraps a piece of text. Such terms come from old corpora, and from systems
+/// that define no terms of their own.
 const FREE_TEXT_KIND: &str = "words";
 
 /// A structured identifier for something that a system refers to in its evidence, such as a workload, a fault or a
@@ -256,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_with_any_name_round_trip_and_leave_failpoint_counts_alone() {
+    fn rows_with_any_name_round_trip() {
         let awkward_term = Term::new("workload", &["a: \"b\", c]\n"]);
         let mut evidence = Evidence::default();
         evidence.extend([
@@ -264,11 +259,6 @@ mod tests {
             (Row::Met(awkward_term.clone()), 1),
             (Row::Used("/bin/sh".into()), 1),
         ]);
-        let mut counts = BTreeMap::from([("evidence of a failpoint".to_owned(), 7)]);
-        evidence.write(&mut counts);
-        assert_eq!(Evidence::of(&counts), evidence);
-        assert_eq!(Evidence::take_from_counts(&mut counts), evidence);
-        assert_eq!(counts.len(), 1);
         assert_eq!(serde_json::from_value(serde_json::json!(evidence)).ok().as_ref(), Some(&evidence));
         assert_eq!(evidence.take_used_files(), ["/bin/sh"]);
         assert_eq!(evidence.rows().collect::<Vec<_>>(), [(&Row::Met(awkward_term), 3)]);

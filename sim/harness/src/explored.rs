@@ -112,13 +112,6 @@ pub(crate) fn add_planner_row(row: &Row, result: &mut RunResult) {
     }
 }
 
-impl Aim {
-    /// Returns the key under which `Coverage::points_reached` stores this aim.
-    pub fn mark(&self) -> String {
-        Row::Aim(self.clone()).key()
-    }
-}
-
 /// The categories of fault targets for which reports show separate totals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Category {
@@ -371,7 +364,7 @@ mod tests {
 
     #[test]
     fn a_point_that_any_run_hits_is_not_listed_as_unreached() {
-        let mut counts = BTreeMap::from([("aim of a failpoint".to_owned(), 1)]);
+        let mut evidence = Evidence::default();
         for (subject, way, is_hit) in
             [("a", "kill", false), ("a", "kill", true), ("a", "stop", true), ("b\n", "", false)]
         {
@@ -379,9 +372,9 @@ mod tests {
             let subject = subject.to_owned();
             let way = way.to_owned();
             let aim = Aim { situation, situations: 3, subject, subjects: 5, way, is_hit, ..Aim::default() };
-            counts.insert(aim.mark(), 2);
+            evidence.set(Row::Aim(aim), 2);
         }
-        let explored = from_evidence(&Evidence::of(&counts));
+        let explored = from_evidence(&evidence);
         let lines = summary_lines(&explored);
         assert_eq!(
             lines[0],

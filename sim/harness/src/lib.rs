@@ -27,12 +27,12 @@
 //! | [`costs`] | compares the costs of the same plans on two builds |
 //! | [`cases`] | the results of the test cases in a user's test suite |
 //! | [`report`] | the HTML page that explains a run |
-//! | [`run`] | the options of a run, and the outcome that a system returns |
-//! | [`result`] | the extended outcome that workers send to commands |
+//! | [`run`] | the options of a run |
+//! | [`result`] | the outcome of a run |
 //! | [`failure`] | a failure as structured data: its subject, machine, exit status and step |
 //! | [`verdict`] | the class and the fingerprint of an outcome |
 //! | [`registry`] | the rows that the `list` command prints |
-//! | [`renamed`] | old names that may still appear in plans and event files |
+//! | [`migrate`] | reads what earlier releases stored |
 //! | [`any`] | type-erased systems and plans |
 //! | [`cli`] | the command line |
 //! | [`campaign`] | runs many generated plans, and keeps their failures |
@@ -53,8 +53,7 @@
 //! Some modules parse Reenact's own sentences, so search for a phrase before you change it. `report/scope` and
 //! `report/sentence` parse violation messages, `recorder/timeline` and `cli/replay` parse timeline lines, and
 //! `event/simulator` parses exit statuses. `obligations`, `cli/output/case` and `cli/report/corpus` match prefixes, and
-//! `known` parses fingerprints and causes. The `released` modules parse the evidence and fingerprints of earlier
-//! releases.
+//! `known` parses fingerprints and causes.
 
 #![warn(missing_docs)]
 
@@ -81,6 +80,7 @@ pub mod invocation;
 pub mod isolated;
 mod known;
 pub mod losses;
+pub mod migrate;
 pub mod notices;
 pub mod obligations;
 pub mod plan;
@@ -89,7 +89,6 @@ pub mod properties;
 mod questions;
 pub mod recorder;
 pub mod registry;
-pub mod renamed;
 pub mod report;
 pub mod result;
 pub mod run;

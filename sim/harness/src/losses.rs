@@ -45,17 +45,7 @@ const UNFINISHED_LINES_MAX: usize = 6;
 /// Returns report lines that say which lost writes cause the plan's failure. The result is empty if the run passes or
 /// has no power loss.
 pub fn explain<S: System>(plan: &Plan<S>) -> Vec<String> {
-    explain_within(plan, DiskModel::Posix, u64::MAX)
-}
-
-/// Returns report lines that say which lost writes cause the plan's failure, for a system whose runs are expensive.
-///
-/// `least_safe_model` is the least safe disk model that any of the plan's power losses uses. All runs after the first
-/// may take `steps_max` steps of the simulator in total (system calls, for installed programs). `u64::MAX` means no
-/// such limit.
-pub fn explain_within<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, steps_max: u64) -> Vec<String> {
-    let effort = if steps_max == u64::MAX { Effort::Full } else { Effort::Calls(steps_max) };
-    explain_with(plan, least_safe_model, effort)
+    explain_with(plan, DiskModel::Posix, Effort::Full)
 }
 
 /// The budget of a search for the smallest set of lost writes. A fixed limit on the number of runs always applies, too.
@@ -84,7 +74,7 @@ pub fn explain_with<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, effo
             let limit = Some(Nanos(limit.as_nanos() as u64));
             return auxiliary_runs::in_worker(system, job.plan.clone(), job.options.clone(), limit);
         }
-        S::run_within(plan, &job.options, limit).into()
+        S::run_within(plan, &job.options, limit)
     }));
     experiment.set_deadline(deadline);
 

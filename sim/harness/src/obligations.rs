@@ -14,32 +14,6 @@ use crate::{
     text::{counted, inline},
 };
 
-/// Whether one run met an obligation: something that the system file declares, and that at least one run must exercise.
-/// This type is for systems that describe obligations in plain text. Each string gives the reason and a remedy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Evidence {
-    /// The run met the obligation.
-    Met,
-    /// The run did not meet the obligation, but another run may.
-    Lacking(String),
-    /// The run showed that the obligation cannot be met.
-    Against(String),
-}
-
-/// Returns the entries to add to `Coverage::points_reached` to report whether one run met an obligation (something that
-/// at least one run must exercise). This is for systems that define no [`Term`]s: `subject` describes the obligation in
-/// free text, such as "the workload `lease`".
-pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String, u64)> + use<> {
-    let subject = Term::of_words(subject);
-    let row = match evidence {
-        Evidence::Met => Row::Met(subject),
-        Evidence::Lacking(why) => Row::Lacking(subject, Term::of_words(why)),
-        Evidence::Against(why) => Row::Against(subject, Term::of_words(why)),
-    };
-    std::iter::once((row.key(), 1))
-}
-
 /// Something that a system file declares and that at least one run must exercise, such as a fault or an admin command,
 /// together with its state after a set of runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -216,33 +190,31 @@ pub(crate) fn join_subjects<'a>(subjects: impl Iterator<Item = &'a str>) -> Stri
 
 #[cfg(test)]
 mod tests {
-    use super::{Evidence::*, *};
+    use super::*;
 
-    /// Returns the combined state of each named obligation (something that a run must exercise). Each item of `runs`
-    /// gives a name, and whether one run met that obligation.
-    fn sum_up(runs: &[(&str, Evidence)]) -> Vec<Obligation> {
-        // This failpoint's name only looks like evidence, and must be ignored.
-        let mut counts = BTreeMap::from([("obligation of a failpoint".to_owned(), 1)]);
-        for (key, count) in runs.iter().flat_map(|(subject, evidence)| marks(subject, evidence)) {
-            *counts.entry(key).or_default() += count;
-        }
-        from_evidence(AnySystem::of::<crate::counter::Counter>(), &evidence::Evidence::of(&counts))
+    fn sum_up(rows: &[Row]) -> Vec<Obligation> {
+        let mut evidence = evidence::Evidence::default();
+        evidence.extend(rows.iter().map(|row| (row.clone(), 1)));
+        from_evidence(AnySystem::of::<crate::counter::Counter>(), &evidence)
+    }
+
+    fn lacking(subject: &str, why: &str) -> Row {
+        Row::Lacking(Term::of_words(subject), Term::of_words(why))
     }
 
     #[test]
     fn met_outranks_cannot_be_met_which_outranks_unmet() {
-        let lacking = |why: &str| Lacking(why.to_owned());
-        let against = |why: &str| Against(why.to_owned());
+        let against = |subject, why| Row::Against(Term::of_words(subject), Term::of_words(why));
         let obligations = sum_up(&[
-            ("a", against("no")),
-            ("a", against("no")),
-            ("a", Met),
-            ("b", lacking("rare")),
-            ("b", lacking("frequent")),
-            ("b", lacking("frequent")),
-            ("c", lacking("later")),
-            ("c", lacking("later")),
-            ("c", against("never")),
+            against("a", "no"),
+            against("a", "no"),
+            Row::Met(Term::of_words("a")),
+            lacking("b", "rare"),
+            lacking("b", "frequent"),
+            lacking("b", "frequent"),
+            lacking("c", "later"),
+            lacking("c", "later"),
+            against("c", "never"),
         ]);
         let sum_line = "tested 1 of 3 things that this system supports, such as fault types and admin commands";
         assert_eq!(
@@ -256,7 +228,7 @@ mod tests {
     #[test]
     fn any_subject_is_printed_on_one_line() {
         let text = "a: \"b\", c]\n::d";
-        let obligations = sum_up(&[(text, Lacking(text.to_owned()))]);
+        let obligations = sum_up(&[lacking(text, text)]);
         assert_eq!((obligations[0].subject.as_str(), obligations[0].why.as_deref()), (text, Some(text)));
         assert_eq!(summary_lines(&obligations)[0].lines().count(), 1);
     }

@@ -16,7 +16,6 @@
 //! | `field`, `parse`, `print`, `error`, `spaces` | the text format |
 //! | `recorded`, `recorded_failure`, `needs`, `measured`, `files` | the `[recorded]` table and its subtables |
 //! | `review` | mistakes and hints that the parser does not report |
-//! | `old_names` | support for the names that earlier releases used |
 
 pub mod action;
 pub mod error;
@@ -28,14 +27,13 @@ pub mod knobs;
 pub(crate) mod measured;
 pub mod name;
 mod needs;
-mod old_names;
 mod parse;
 mod print;
 pub mod quantity;
 pub mod recorded;
 mod recorded_failure;
 mod review;
-mod spaces;
+pub(crate) mod spaces;
 pub mod step;
 pub mod vocabulary;
 pub mod written;

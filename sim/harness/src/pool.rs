@@ -51,7 +51,7 @@ use self::{
 };
 use crate::{
     any::{AnyPlan, AnySystem, CutPlan},
-    plan::{Nanos, SYSTEM_NAME_KEY},
+    plan::Nanos,
     pool::worker::{Job, Reply},
     report::{RunHistory, blame::Blame, related_operations},
     result::RunResult,
@@ -465,7 +465,7 @@ impl Pool {
             Some(worker) => worker,
             None => Worker::spawn(self)?,
         };
-        worker.send(&self.adapt_to_worker(job));
+        worker.send(job);
 
         let grace_period = (self.run_timeout / 10).clamp(GRACE_PERIOD_MIN, GRACE_PERIOD_MAX);
         let end_of_run = || Instant::now() + self.run_timeout + grace_period;
@@ -505,16 +505,6 @@ impl Pool {
                 }
             }
         }
-    }
-
-    /// Returns the job as it is sent to a worker. If the workers are another build, this removes the plan's `tests`
-    /// key, because an earlier build recognises a plan's system by its other keys.
-    fn adapt_to_worker(&self, job: &Job) -> Job {
-        if self.other_executable.is_none() {
-            return job.clone();
-        }
-        let plan = job.plan.replacen(&format!("\n{SYSTEM_NAME_KEY} = \"{}\"\n", self.system.name), "\n", 1);
-        Job { plan, ..job.clone() }
     }
 }
 

@@ -47,11 +47,6 @@ impl Property {
         applicable.map(move |(result, _)| (Row::Assertion(assertion.clone(), result), 1))
     }
 
-    /// Returns the entries to add to `Coverage::points_reached` to report this property for one run.
-    pub fn marks(&self) -> impl Iterator<Item = (String, u64)> {
-        self.rows().map(|(row, count)| (row.key(), count))
-    }
-
     /// Whether the property must hold in at least one run, but no run reached it.
     pub fn is_missed(&self) -> bool {
         self.is_needed && self.held + self.failed == 0
@@ -66,12 +61,6 @@ impl Property {
             (held, failed) => format!("FAILED in {}, and held in {held}", counted(failed, "run")),
         }
     }
-}
-
-/// Collects the properties from the summed `Coverage::points_reached` of a set of runs. Failed properties come first,
-/// and then required ones that no run reached.
-pub fn of(points_reached: &BTreeMap<String, u64>) -> Vec<Property> {
-    from_evidence(&Evidence::of(points_reached))
 }
 
 /// Collects the programs' assertions and their results from the evidence of a set of runs. Failed ones come first, and
@@ -92,12 +81,6 @@ pub(crate) fn from_evidence(evidence: &Evidence) -> Vec<Property> {
     // `false` sorts first, so this puts the failed properties first, and the missed ones next.
     properties.sort_by_key(|property| (property.failed == 0, !property.is_missed()));
     properties
-}
-
-/// Returns summary lines for the programs' assertions in a summed `Coverage::points_reached`. They list every assertion
-/// that failed, every required one that no run reached, and the first few others.
-pub fn lines(points_reached: &BTreeMap<String, u64>) -> Vec<String> {
-    summary_lines(&Evidence::of(points_reached))
 }
 
 /// Returns summary lines for the programs' assertions. They list every assertion that failed, every required one that
@@ -131,14 +114,15 @@ mod tests {
             Property::new("unreachable", "d", false),
             Property { held: 1, failed: 1, ..Property::new("always", "e", true) },
         ];
-        let marks = properties.iter().flat_map(Property::marks).collect();
+        let mut evidence = Evidence::default();
+        evidence.extend(properties.iter().flat_map(Property::rows));
         let expected = [
             "always `e` FAILED in 1 run, and held in 0",
             "sometimes `c` NEVER held",
             "always `a b` held in 1 run",
             "unreachable `d` was not reached",
         ];
-        assert_eq!(lines(&marks), expected);
-        assert_eq!(of(&marks).iter().filter(|property| property.is_missed()).count(), 1);
+        assert_eq!(summary_lines(&evidence), expected);
+        assert_eq!(from_evidence(&evidence).iter().filter(|property| property.is_missed()).count(), 1);
     }
 }

@@ -171,14 +171,6 @@ pub struct RecordedRun {
     pub began_ns: u64,
     /// The data for the HTML report, if the options asked for one.
     pub history: Option<Box<RunHistory>>,
-}
-
-/// The recorder's output for a finished run, from which [`RunResult::new`](crate::result::RunResult::new) builds the
-/// result. It extends the released [`RecordedRun`] with data for which that type has no fields.
-#[non_exhaustive]
-pub struct Record {
-    /// The violation, statistics and timeline. Its coverage does not include the evidence.
-    pub run: RecordedRun,
     /// Typed rows that say what the run did and checked. The system adds its own rows later.
     pub evidence: Evidence,
     /// The failures that the checkers found.
@@ -186,6 +178,8 @@ pub struct Record {
     /// The detailed account of the failure for its report. The recorder fills in only the full timeline, and the system
     /// adds the rest. This is `None` unless a run of a system file failed while collecting data for a report.
     pub story: Option<Box<Story>>,
+    /// The targets for faults, if the options asked for them.
+    pub targets: Option<Box<aiming::Recording>>,
 }
 
 impl<S: System> Inner<S> {
@@ -196,14 +190,11 @@ impl<S: System> Inner<S> {
     }
 
     /// Renders the timeline at the end of a run. Returns the lines for [`RecordedRun::timeline`], and the value for
-    /// [`Record::story`].
+    /// [`RecordedRun::story`].
     ///
     /// A full timeline that the user asked for replaces the short one. A full timeline that was only collected in case
     /// of a failure is returned in the [`Story`] for the report, if the run did fail.
     fn take_timelines(&mut self) -> (Vec<String>, Option<Box<Story>>) {
-        if let Some(targets) = &self.targets {
-            return (targets.to_timeline(), None);
-        }
         let mut story = None;
         if let Some(full_timeline) = self.full_timeline.take() {
             let was_requested = full_timeline.was_requested;
@@ -263,7 +254,7 @@ impl<S: System> EventRecorder<S> {
                 counters,
                 event_file,
                 recording,
-                targets: (options.log.as_deref() == Some(aiming::LOG_FILTER)).then(aiming::Recording::default),
+                targets: options.targets.then(aiming::Recording::default),
             }),
             runner: OnceLock::new(),
             violated: Notify::new(),
@@ -383,11 +374,6 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().counters.failpoints_fired.contains_key(site)
     }
 
-    /// Returns whether [`RunOptions::log`] asks for the full timeline, rather than for the logs of the processes.
-    pub fn wants_timeline(&self) -> bool {
-        self.inner.lock().full_timeline.as_ref().is_some_and(|full_timeline| full_timeline.was_requested)
-    }
-
     /// Returns whether the run collects data for an HTML report. Only then does [`EventRecorder::message`] do anything.
     pub fn wants_messages(&self) -> bool {
         self.inner.lock().recording.is_some()
@@ -490,14 +476,6 @@ impl<S: System> EventRecorder<S> {
 
     /// Takes everything that was collected during the run. Call it once, when the run is over.
     pub fn recorded(&self) -> RecordedRun {
-        let Record { mut run, evidence, .. } = self.take_record();
-        evidence.write(&mut run.coverage.points_reached);
-        run
-    }
-
-    /// Takes everything that was collected during the run, including its evidence and failures as typed data. Call it
-    /// once, when the run is over.
-    pub fn take_record(&self) -> Record {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
         let coverage = inner.counters.finish(inner.state.take_abstract_states());
@@ -514,7 +492,7 @@ impl<S: System> EventRecorder<S> {
         let (timeline, story) = inner.take_timelines();
         let began_ns = inner.timeline.began_ns.unwrap_or_default();
         let reached_checks = inner.checks.tallies().into_iter().filter(|tally| tally.reached > 0);
-        let run = RecordedRun {
+        RecordedRun {
             violation: inner.violation.clone(),
             triggers: inner.triggers.counts(&coverage.points_reached),
             events: inner.seq,
@@ -533,7 +511,10 @@ impl<S: System> EventRecorder<S> {
                 .recording
                 .take()
                 .map(|recording| Box::new(recording.history(inner.violation.as_ref(), &inner.state))),
-        };
-        Record { run, evidence, failures: inner.checks.failures().to_vec(), story }
+            evidence,
+            failures: inner.checks.failures().to_vec(),
+            story,
+            targets: inner.targets.take().map(Box::new),
+        }
     }
 }

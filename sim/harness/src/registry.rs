@@ -142,19 +142,16 @@ fn fact_entries<S: System>() -> Vec<Entry> {
     S::facts().into_iter().chain(event::file_events()).map(entry).collect()
 }
 
-/// Returns the example line that `list steps` shows for a kind of step, with `node-1` to `node-3` replaced by the names
-/// of the system's own processes.
-fn step_example<S: System>(kind: &Kind) -> String {
-    let processes = S::processes();
+/// Returns the example of a kind of step, with the system's own nodes and failpoints in it.
+pub fn step_example<S: System>(kind: &Kind) -> String {
     let mut example = kind.example.to_owned();
-    if processes.is_empty() || processes.contains(&"node-1") {
-        return example;
+    for (number, name) in (1..=3).zip(S::example_nodes().iter().cycle()) {
+        example = example.replace(&format!("\"node-{number}\""), &format!("\"{name}\""));
     }
-
-    for (number, name) in (1..=3).zip(processes.iter().cycle()) {
-        example = example.replace(&format!("node-{number}"), name);
+    match vocabulary::sites::<S>().next() {
+        Some(site) => example.replace("\"before-sync\"", &format!("\"{}\"", site.name())),
+        None => example,
     }
-    example
 }
 
 /// Returns the rows of `list steps`: the kinds of steps, each with its fields and their defaults.

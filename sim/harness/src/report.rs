@@ -26,10 +26,8 @@ mod select;
 pub mod sentence;
 
 pub use self::{
-    history::{Fate, History, RunHistory},
-    page::Page,
+    history::{Fate, RunHistory},
     recording::MessageEnd,
-    sentence::sentence,
 };
 
 /// An object in the system under test that an event is about, such as a region's replica, and how the event changes it.

@@ -1,35 +1,28 @@
-//! The result of a run, as workers send it to commands.
-//!
-//! A [`RunResult`] extends the released [`Outcome`] type, which cannot gain fields, with structured failures, evidence
-//! and notes. The `released` module converts between the two wherever the released API is involved.
+//! The outcome of a run, as systems return it and workers send it to commands.
 //!
 //! A corpus stores failures and evidence as data, so rewording a message does not break it.
 
 pub mod cause;
-mod released;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::cause::{Cause, FileDamage, GuiltyStep, Proof};
 use crate::{
+    aiming::Recording,
     cases::TestCase,
     evidence::{Evidence, Term},
     failure::{FailureDetails, ReportedFailure},
     plan::{Plan, written::WrittenBytes},
-    recorder::Record,
+    recorder::RecordedRun,
     report::RunHistory,
-    run::{Ended, Outcome, RunStats, TriggerCount},
+    run::{Ended, FAULTS_TOOK_EFFECT, RunStats, TriggerCount},
     survival::PowerLoss,
     system::System,
-    verdict::Verdict,
+    verdict::{Class, Verdict},
 };
 
 /// The result of a run. It contains no real times and no host paths, so two runs of the same plan have equal results.
-///
-/// Its JSON has all fields of an [`Outcome`], and the additional ones are optional. This lets `compare` read replies
-/// from the workers of an earlier build, of which it needs only the verdict and the statistics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RunResult {
     /// A pass, or the first failure and its position in the trace. Use `set_verdict` to change it, so that `failures`
     /// stays consistent.
@@ -98,6 +91,9 @@ pub struct RunResult {
     /// The steps that fresh seeds have confirmed as the cause. Commands fill this in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<Box<Proof>>,
+    /// The events at which random plans can aim faults, if the options asked for them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub targets: Option<Box<Recording>>,
 }
 
 /// The detailed account of a failing run for its report: the full timeline, and what happened to the failure's subject
@@ -146,21 +142,103 @@ pub struct Story {
 pub struct SystemNotes(serde_json::Value);
 
 impl RunResult {
-    /// Builds the result of a finished run from how it ended and what the recorder collected.
-    pub fn new<S: System>(plan: &Plan<S>, ended: Ended, record: Record) -> Self {
-        let Record { run, evidence, failures, story } = record;
-        let mut result = Self { evidence, story, ..Self::from_outcome_fields(Outcome::new(plan, ended, run)) };
+    /// Builds the outcome of a finished run. The verdict is a checker's violation if there is one, or else the failure
+    /// in `ended`. Without either, the run passes, unless it missed an event in the plan's `trigger` list, or none of
+    /// its faults had any effect. Such a run is `unarmed`: it proves nothing.
+    pub fn new<S: System>(plan: &Plan<S>, ended: Ended, recorded: RecordedRun) -> Self {
+        let Ended { steps, trace_hash, simulated_ns, failure } = ended;
+        let missed_trigger = recorded.triggers.iter().find(|(_, count)| *count == 0).map(|(name, _)| name.clone());
+        let verdict_at_end =
+            |class, check: &str, detail: String| Verdict::new(class, check, detail, steps, simulated_ns, trace_hash);
+
+        let verdict = if let Some(record) = &recorded.violation {
+            Verdict::of_violation(record, trace_hash)
+        } else if let Some(failure) = failure {
+            verdict_at_end(failure.class, failure.check, failure.detail)
+        } else if let Some(name) = missed_trigger {
+            verdict_at_end(Class::Unarmed, "triggers-reached", format!("the run never reached `{name}`"))
+        } else if recorded.is_idle {
+            verdict_at_end(Class::Unarmed, FAULTS_TOOK_EFFECT, "no fault of the plan did anything".to_owned())
+        } else {
+            Verdict::pass(steps, simulated_ns, trace_hash)
+        };
+
         // The checkers know more about their failures than the verdict does.
-        if !failures.is_empty() {
-            result.failures = failures;
+        let mut outcome = Self::from_verdict(verdict);
+        if !recorded.failures.is_empty() {
+            outcome.failures = recorded.failures;
         }
-        result
+        Self {
+            evidence: recorded.evidence,
+            triggers: recorded.triggers.into_iter().map(|(fact, count)| TriggerCount { fact, count }).collect(),
+            stats: RunStats {
+                steps,
+                events: recorded.events,
+                checks_reached: recorded.checks_reached,
+                operations_committed: recorded.operations,
+                faults_fired: recorded.faults,
+                costs: recorded.costs,
+                idle_steps: recorded.idle_steps,
+                simulated_ns,
+                began_ns: recorded.began_ns,
+                coverage: recorded.coverage,
+                knobs_set: plan.knobs.iter().map(|(name, _)| name.to_owned()).collect(),
+            },
+            trace_hash,
+            last_events: recorded.last_events,
+            timeline: recorded.timeline,
+            history: recorded.history,
+            story: recorded.story,
+            targets: recorded.targets,
+            ..outcome
+        }
     }
 
-    /// Creates the result of a run that could not be performed, such as one with an invalid setup. Its class is
-    /// `harness`.
+    /// Serializes the outcome as JSON. Using this function and `from_json` saves other crates from compiling serde's
+    /// generic code again.
+    #[inline(never)]
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("an outcome is plain data")
+    }
+
+    /// Parses an outcome from JSON. Returns `None` if the input is truncated or otherwise invalid.
+    #[inline(never)]
+    pub fn from_json(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_str(std::str::from_utf8(bytes).ok()?).ok()
+    }
+
+    /// Creates the outcome of a run that could not be performed, such as one with an invalid setup.
     pub fn harness(check: &str, detail: impl Into<String>) -> Self {
-        Self::from_outcome_fields(Outcome::harness(check, detail))
+        Self::from_verdict(Verdict::harness(check, detail))
+    }
+
+    /// Creates an outcome of which only the verdict is known.
+    pub fn from_verdict(verdict: Verdict) -> Self {
+        Self {
+            failures: ReportedFailure::from_verdict(&verdict).into_iter().collect(),
+            verdict,
+            evidence: Evidence::default(),
+            unmet_needs: Vec::new(),
+            cases: None,
+            notes: SystemNotes::default(),
+            triggers: Vec::new(),
+            stats: RunStats::default(),
+            trace_hash: 0,
+            written: None,
+            differing_writes: Vec::new(),
+            last_events: Vec::new(),
+            timeline: Vec::new(),
+            history: None,
+            story: None,
+            state: None,
+            state_file: None,
+            losses: Vec::new(),
+            disk_bytes: 0,
+            confirmed_parts: Vec::new(),
+            hints: Vec::new(),
+            proof: None,
+            targets: None,
+        }
     }
 
     /// Replaces the verdict with one that no checker reported, and resets `failures` to match it.

@@ -1,7 +1,4 @@
-//! The options for a run, and its outcome.
-//!
-//! An [`Outcome`] is what [`System::run`] returns. It contains no real times and no host paths, so that two runs of the
-//! same plan have equal outcomes. Workers and commands use the richer [`RunResult`](crate::result::RunResult).
+//! The options for a run, and the parts of its [`Outcome`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,15 +11,8 @@ pub use crate::recorder::{
     IdleStep,
     coverage::{Asked, Coverage, LeftOut, Target},
 };
-use crate::{
-    costs::Costs,
-    plan::Plan,
-    recorder::RecordedRun,
-    report::RunHistory,
-    survival::{OtherLosses, PowerLoss},
-    system::System,
-    verdict::{Class, Verdict},
-};
+pub use crate::result::RunResult as Outcome;
+use crate::{costs::Costs, survival::OtherLosses, verdict::Class};
 
 /// The names of the test defects that make a worker process itself misbehave. Tests enable them to check that the
 /// harness copes with a lost worker.
@@ -68,6 +58,21 @@ pub struct RunOptions {
     /// Allows the run to skip hashing its trace, which saves time. The hash is then 0.
     #[serde(default)]
     pub without_hash: bool,
+    /// Puts the unabridged timeline into [`Outcome::timeline`], also if the run passes.
+    #[serde(default)]
+    pub timeline: Option<TimelineDetail>,
+    /// Collects the events at which random plans can aim faults in [`Outcome::targets`].
+    #[serde(default)]
+    pub targets: bool,
+}
+
+/// The facts that an unabridged timeline shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TimelineDetail {
+    /// Those that the system lists for timelines, or that the plan names.
+    MainFacts,
+    /// Also every kind that is rare in the run.
+    RareFacts,
 }
 
 impl RunOptions {
@@ -135,35 +140,6 @@ pub struct RunStats {
     pub knobs_set: BTreeSet<String>,
 }
 
-/// The outcome of a run, as [`System::run`] returns it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outcome {
-    /// Whether the run passed, and if not, why.
-    pub verdict: Verdict,
-    /// How many times the run reached each of the plan's triggers (the events that it must reach to count as a pass),
-    /// in plan order.
-    pub triggers: Vec<TriggerCount>,
-    /// The statistics of the run.
-    pub stats: RunStats,
-    /// The rolling hash of the whole trace.
-    #[serde(with = "crate::verdict::hex")]
-    pub trace_hash: u64,
-    /// The last events of the run, as text.
-    pub last_events: Vec<String>,
-    /// A short timeline of the run, as text. Empty unless a checker reported a violation.
-    #[serde(default)]
-    pub timeline: Vec<String>,
-    /// The data for the HTML report, if the options asked for it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub history: Option<Box<RunHistory>>,
-    /// The serialized state in which the run failed, if the system's `open` command can start from it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<String>,
-    /// The writes that each power loss dropped. Empty unless [`RunOptions::losses`] is set.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub losses: Vec<PowerLoss>,
-}
-
 /// How a run ended, as the simulator saw it. [`Outcome::new`] combines this with what the checkers found.
 #[derive(Clone, Debug)]
 pub struct Ended {
@@ -193,87 +169,5 @@ impl Failure {
     /// system.
     pub fn harness(check: &'static str, detail: impl Into<String>) -> Self {
         Self { class: Class::Harness, check, detail: detail.into() }
-    }
-}
-
-impl Outcome {
-    /// Creates the outcome of a run that could not be performed, such as one with an invalid setup. Its class is
-    /// [`Class::Harness`].
-    pub fn harness(check: &str, detail: impl Into<String>) -> Self {
-        Self {
-            verdict: Verdict::harness(check, detail),
-            triggers: Vec::new(),
-            stats: RunStats::default(),
-            trace_hash: 0,
-            last_events: Vec::new(),
-            timeline: Vec::new(),
-            history: None,
-            state: None,
-            losses: Vec::new(),
-        }
-    }
-
-    /// Builds the outcome of a finished run. The verdict is a checker's violation if there is one, or else the failure
-    /// in `ended`. Without either, the run passes, unless it missed an event in the plan's `trigger` list, or none of
-    /// its faults had any effect. Such a run is `unarmed`: it proves nothing.
-    pub fn new<S: System>(plan: &Plan<S>, ended: Ended, recorded: RecordedRun) -> Self {
-        let Ended { steps, trace_hash, simulated_ns, failure } = ended;
-        let missed_trigger = recorded.triggers.iter().find(|(_, count)| *count == 0).map(|(name, _)| name.clone());
-        let verdict_at_end =
-            |class, check: &str, detail: String| Verdict::new(class, check, detail, steps, simulated_ns, trace_hash);
-
-        let verdict = if let Some(record) = &recorded.violation {
-            Verdict::of_violation(record, trace_hash)
-        } else if let Some(failure) = failure {
-            verdict_at_end(failure.class, failure.check, failure.detail)
-        } else if let Some(name) = missed_trigger {
-            verdict_at_end(Class::Unarmed, "triggers-reached", format!("the run never reached `{name}`"))
-        } else if recorded.is_idle {
-            verdict_at_end(Class::Unarmed, FAULTS_TOOK_EFFECT, "no fault of the plan did anything".to_owned())
-        } else {
-            Verdict::pass(steps, simulated_ns, trace_hash)
-        };
-
-        Self {
-            verdict,
-            triggers: recorded.triggers.into_iter().map(|(fact, count)| TriggerCount { fact, count }).collect(),
-            stats: RunStats {
-                steps,
-                events: recorded.events,
-                checks_reached: recorded.checks_reached,
-                operations_committed: recorded.operations,
-                faults_fired: recorded.faults,
-                costs: recorded.costs,
-                idle_steps: recorded.idle_steps,
-                simulated_ns,
-                began_ns: recorded.began_ns,
-                coverage: recorded.coverage,
-                knobs_set: plan.knobs.iter().map(|(name, _)| name.to_owned()).collect(),
-            },
-            trace_hash,
-            last_events: recorded.last_events,
-            timeline: recorded.timeline,
-            history: recorded.history,
-            state: None,
-            losses: Vec::new(),
-        }
-    }
-
-    /// Serializes the outcome as JSON. Using this function and `from_json` saves other crates from compiling serde's
-    /// generic code again.
-    #[inline(never)]
-    pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("an outcome is plain data")
-    }
-
-    /// Parses an outcome from JSON. Returns `None` if the input is truncated or otherwise invalid.
-    #[inline(never)]
-    pub fn from_json(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_str(std::str::from_utf8(bytes).ok()?).ok()
-    }
-
-    /// Whether the run reached every event in its plan's `trigger` list, which a run must do to count as a pass.
-    pub fn is_armed(&self) -> bool {
-        self.triggers.iter().all(|trigger| trigger.count > 0)
     }
 }

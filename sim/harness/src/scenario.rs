@@ -38,11 +38,6 @@ pub struct GenerateOptions {
     pub defects: Vec<String>,
 }
 
-/// Returns the scenarios to run if the user names none: the system's own scenarios, or random plans if it has none.
-pub fn catalog<S: System>() -> Vec<&'static Scenario<S>> {
-    if S::scenarios().is_empty() { vec![S::swarm()] } else { S::scenarios().to_vec() }
-}
-
 /// Returns all of the system's scenarios, ending with the one that generates random plans.
 pub fn all<S: System>() -> impl Iterator<Item = &'static Scenario<S>> {
     S::scenarios().iter().copied().chain([S::swarm()])

@@ -4,17 +4,10 @@
 //! that runs a plan. The other traits here describe its associated types. Most of them are implemented for `()`, so
 //! that a small system can leave out the parts that it does not need.
 
-pub(crate) mod external;
-mod named;
 mod planners;
 mod setup;
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{collections::BTreeSet, fmt, path::Path, time::Duration};
 
 use failpoints::Points;
 use serde::{Serialize, de::DeserializeOwned};
@@ -27,21 +20,18 @@ use crate::{
     error::Refused,
     event::{Event, Header, Value},
     losses,
+    migrate::Renamed,
     plan::{Action, FactSpec, KnobSpec, Plan, Words},
-    registry::{Entry, List},
-    renamed::Renamed,
+    registry::List,
     report::Subject,
-    run::{Coverage, LeftOut, Outcome, RunOptions},
-    scenario::{GenerateOptions, Scenario},
+    run::{LeftOut, Outcome, RunOptions},
+    scenario::Scenario,
     trigger::PatternSpec,
     verdict::Verdict,
 };
 
-pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
-
 pub use crate::known::{FaultLabel, KnownEntry, always_accepts, may_accept};
-pub use named::Named;
-pub use planners::{FalliblePlanner, Planner, Unplanned};
+pub use planners::{Planner, PlansFor, Unplanned};
 pub use setup::Setup;
 
 /// A system under test.
@@ -96,14 +86,9 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         Self::run(plan, options)
     }
 
-    /// Returns the names of the processes that steps can refer to, if the setup is [`Named`].
-    fn processes() -> &'static [&'static str] {
-        &["node"]
-    }
-
-    /// Returns the names of the processes that no step stops, such as clients, if the setup is [`Named`].
-    fn clients() -> &'static [&'static str] {
-        &[]
+    /// Returns the names that replace `node-1` to `node-3` in the examples of `list steps`.
+    fn example_nodes() -> Vec<String> {
+        Vec::new()
     }
 
     /// Returns the scenarios to run if the user names none, in the order in which `list` shows them. A system without
@@ -241,145 +226,15 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         None
     }
 
-    /// Returns the system's own implementation of the interface that commands call. Without one, commands use the
-    /// members of this trait and of `External`.
+    /// Returns the error for a command-line argument that names a system file which this binary cannot run.
+    fn refuse_system_file(name: &Path) -> Option<Refused> {
+        let _ = name;
+        None
+    }
+
+    /// Returns the hooks for commands, if the system has a system file.
     fn backend() -> Option<&'static dyn Backend> {
         None
-    }
-
-    /// Returns the system's implementation of `External`, the frozen interface for systems that are described by a
-    /// system file. Returns `None` for other systems.
-    fn external() -> Option<&'static dyn External<Self>> {
-        None
-    }
-
-    // The members below exist for compatibility with earlier releases. Commands call them only if `backend` and
-    // `external` both return `None`.
-
-    /// The environment variables that workers of an earlier build need. Replaced by
-    /// [`External::earlier_worker_variables`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &[];
-
-    /// Whether this binary has the `enter` command. Replaced by [`External::can_enter`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    const CAN_ENTER: bool = false;
-
-    /// Parses the system file at `name`, if it is one. Replaced by [`External::read`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn read_setup(name: &Path) -> Option<Result<Self::Setup, Refused>> {
-        Self::external()?.read(name)
-    }
-
-    /// Generates the plan for a setup, a scenario and a seed. Replaced by [`External::plan`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn generate_for(
-        setup: &Self::Setup,
-        scenario: &Scenario<Self>,
-        seed: u64,
-        options: &GenerateOptions,
-    ) -> Plan<Self> {
-        Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
-    }
-
-    /// Returns an infallible function that generates plans for a system file. Replaced by [`External::planner`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn planner(setup: &Self::Setup) -> Option<Planner<Self>> {
-        let _ = setup;
-        None
-    }
-
-    /// Returns a function that generates plans for a system file, and may fail. Replaced by [`External::planner`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    #[allow(deprecated, reason = "the default is released")]
-    fn fallible_planner(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
-        if let Some(external) = Self::external() {
-            return external.planner(setup, PlansFor::Failures);
-        }
-        let planner = Self::planner(setup)?;
-        Some(Box::new(move |scenario, seed, options| Ok(planner(scenario, seed, options))))
-    }
-
-    /// Returns the function that generates plans for `compare`. Replaced by [`External::planner`] with
-    /// [`PlansFor::Costs`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    #[allow(deprecated, reason = "the default is released")]
-    fn planner_of_costs(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
-        Self::external()
-            .map_or_else(|| Self::fallible_planner(setup), |external| external.planner(setup, PlansFor::Costs))
-    }
-
-    /// Returns what random plans deliberately omit for this system file. Replaced by [`External::left_out`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn left_out_for(setup: &Self::Setup) -> Vec<LeftOut> {
-        Self::external().map_or_else(Self::left_out, |external| external.left_out(setup))
-    }
-
-    /// Returns the rows that `list` prints for this system file. Replaced by [`External::list`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn list_of(setup: &Self::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        Self::external()?.list(setup, list, pattern)
-    }
-
-    /// Returns lines that say what a set of runs checked. Replaced by [`External::summary`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn summary(setup: &Self::Setup, coverage: &Coverage) -> Vec<String> {
-        Self::external().map_or_else(Vec::new, |external| external.summary(setup, coverage))
-    }
-
-    /// Returns the names of the host files that a failing run used. Replaced by [`External::used_files`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn used_files(outcome: &Outcome) -> Vec<String> {
-        Self::external().map_or_else(Vec::new, |external| external.used_files(outcome))
-    }
-
-    /// Returns the names of the host files that runs will use. Replaced by [`External::programs`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn programs(setup: &Self::Setup) -> Vec<String> {
-        Self::external().map_or_else(Vec::new, |external| external.programs(setup))
-    }
-
-    /// Converts a recorded file name to its path on this host. Replaced by [`External::place_of_file`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn place_of_file(setup: &Self::Setup, name: &str) -> PathBuf {
-        Self::external().map_or_else(|| name.into(), |external| external.place_of_file(setup, name))
-    }
-
-    /// Returns the file names in the system file's directory. Replaced by [`External::listing`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn listing(setup: &Self::Setup, outcome: Option<&Outcome>) -> Vec<String> {
-        Self::external().map_or_else(Vec::new, |external| external.listing(setup, outcome))
-    }
-
-    /// Returns labels for the parts of a plan that may have caused its failure. Replaced by [`External::ingredients`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
-        Self::external()?.ingredients(plan, outcome)
-    }
-
-    /// Returns the smaller plans that `shrink` tries first. Replaced by [`External::shortcuts`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        Self::external().map_or_else(Vec::new, |external| external.shortcuts(plan, outcome))
-    }
-
-    /// Returns a copy of the plan without its faults. Replaced by [`External::without_faults`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
-        Self::external()?.without_faults(plan)
-    }
-
-    /// Returns advice for a plan that also fails without its faults. Replaced by [`External::advice_without_faults`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn advice_without_faults(setup: &Self::Setup, verdict: &Verdict) -> Option<String> {
-        Self::external()?.advice_without_faults(setup, verdict)
-    }
-
-    /// Explains why a plan fails, however many runs that takes. Replaced by [`External::explain`] with
-    /// [`Asked::Fully`].
-    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
-    fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
-        Self::external().map_or_else(|| Self::explain(plan), |external| external.explain(plan, Asked::Fully))
     }
 }
 

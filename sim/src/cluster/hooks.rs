@@ -1,11 +1,13 @@
 //! Runs the plans of a declared cluster on the [runner](crate::runner).
 
 use std::{
+    pin::pin,
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use env::{BoxFuture, Env, event::Facts};
+use futures::future::{Either, select};
 use harness::{
     Outcome, Plan, RunOptions,
     check::Violation,
@@ -22,9 +24,10 @@ use super::{
     system::{Declared, installed},
 };
 use crate::{
+    Exit, Handle,
     fabric::Rule,
     run::{Run, RunConfig, Steps},
-    runner::{self, Action, Hooks, Lasting, OPERATOR, Runner, knobs, processes::until_stopped, progress},
+    runner::{self, Action, Hooks, Lasting, OPERATOR, Runner, knobs, progress},
 };
 
 /// The time after which an admin operation counts as unanswered.
@@ -50,7 +53,7 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     {
         let Verdict { step, time_ns, trace, .. } = outcome.verdict;
         let detail = format!("step {} (`{}`) did nothing: {}", idle.step, idle.kind, idle.why);
-        outcome.verdict = Verdict::new(Class::Unarmed, "steps-took-effect", detail, step, time_ns, trace);
+        outcome.set_verdict(Verdict::new(Class::Unarmed, "steps-took-effect", detail, step, time_ns, trace));
     }
     outcome
 }
@@ -59,6 +62,17 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
 fn message_kind<F: Facts>(frame: &[u8]) -> Option<&'static str> {
     let classify = installed::<F>().cluster.message_kind.as_ref()?;
     crate::panics::catch(|| classify(frame)).ok()
+}
+
+/// Runs `main`. A request to stop ends it at once, as SIGTERM does without a handler, unless it `handles_stop` or
+/// has waited for Ctrl-C.
+async fn until_stopped(handle: Handle, main: impl Future<Output: Into<Exit>>, handles_stop: impl Fn() -> bool) -> Exit {
+    let (main, requested) = (pin!(main), pin!(handle.stop_requested()));
+    let main = match select(main, requested).await {
+        Either::Left((ended, _)) => return ended.into(),
+        Either::Right(((), main)) => main,
+    };
+    if handles_stop() || handle.interrupt() { main.await.into() } else { Exit::Done }
 }
 
 /// A cluster in one run.

@@ -146,9 +146,9 @@ impl<F: Facts> System for Declared<F> {
         hooks::run(plan, options)
     }
 
-    fn processes() -> &'static [&'static str] {
+    fn example_nodes() -> Vec<String> {
         let installed = installed::<F>();
-        installed.names[..installed.node_count].iter().map(String::as_str).collect::<Vec<_>>().leak()
+        installed.names[..installed.node_count].to_vec()
     }
 
     fn scenarios() -> &'static [&'static Scenario<Self>] {
@@ -167,12 +167,7 @@ impl<F: Facts> System for Declared<F> {
     }
 
     fn aiming() -> Option<Aiming<Self>> {
-        Some(Aiming {
-            recording_plan: plans::recording,
-            generate: plans::random,
-            left_out: plans::left_out::<F>,
-            is_declared: true,
-        })
+        Some(Aiming { recording_plan: plans::recording, generate: plans::random, left_out: plans::left_out::<F> })
     }
 
     fn checks() -> &'static [CheckSpec<Self>] {

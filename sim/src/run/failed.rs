@@ -88,7 +88,7 @@ pub(crate) fn stopped(stopped: &Stopped, names: &[String]) -> Outcome {
         }
     };
     let verdict = Verdict::new(class, check, format!("{what}\nit was in {task}\nremedy: {remedy}"), 0, 0, 0);
-    Outcome { verdict, ..Outcome::harness(check, "") }
+    Outcome::from_verdict(verdict)
 }
 
 fn refused(call: &RefusedCall, names: &[String]) -> Problem {

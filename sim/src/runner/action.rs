@@ -1,19 +1,13 @@
 //! The general steps, and the types of their fields.
 
-use harness::{
-    aiming::Aiming,
-    plan::{
-        Endpoint, Field, KnobSpec, Nanos, Node, PlanError, PointAction, Ratio, Sides, SignedNanos, Site, Spot,
-        field::quote, vocabulary::Draw,
-    },
-    system::{Named, System},
+use harness::plan::{
+    Endpoint, Field, KnobSpec, Nanos, Node, PlanError, PointAction, Ratio, Sides, SignedNanos, Site, Spot,
+    field::quote, vocabulary::Draw,
 };
 
 use crate::disk::CrashKeep;
 
 harness::actions! {
-    #![non_exhaustive]
-
     /// A process loses power and starts again.
     PowerLoss "power-loss", r#"{ at = "1s", do = "power-loss", node = "node-2", down = "500ms" }"# {
         /// The process that loses power.
@@ -296,9 +290,6 @@ harness::actions! {
         const KNOBS: &'static [KnobSpec] = super::knobs::TABLE;
         const ROLES: &'static [&'static str] = crate::run::ROLES;
 
-        fn aiming<S: System<Action = Self, Setup = Named<S>>>() -> Option<Aiming<S>> {
-            Some(super::processes::aiming())
-        }
     }
 }
 
@@ -340,21 +331,17 @@ impl Action {
 
 harness::checked_names! {
     /// One of the system's words for `release`.
-    #[non_exhaustive]
     Release, "release", |spot| spot.listed("release")?, |draw| draw.word("release");
 
     /// One of the system's words for `kind of message`.
-    #[non_exhaustive]
     MessageKind, "kind of message", |spot| spot.listed("kind of message")?, |draw| draw.word("kind of message");
 
     /// One of the system's words for `admin operation`.
-    #[non_exhaustive]
     Operation, "admin operation", |spot| spot.listed("admin operation")?, |draw| draw.word("admin operation");
 }
 
 harness::closed_list! {
     /// A fault of a disk.
-    #[non_exhaustive]
     DiskFault, "kind of disk fault",
         "read-eio|short-read|stall|write-eio|sync-eio|name-eio|enospc|rot|misdirected-write|lost-write|false-sync" {
         /// A read fails with EIO.
@@ -382,7 +369,6 @@ harness::closed_list! {
     }
 
     /// The effect of a filter on a message.
-    #[non_exhaustive]
     FilterAction, "action of a filter", "drop|delay|duplicate|hold" {
         /// The message is lost. An ordered connection cannot lose one, so it is reset.
         Drop = "drop",

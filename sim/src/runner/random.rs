@@ -16,7 +16,7 @@ mod targets;
 
 use harness::{
     Plan, Seed, Stream, System,
-    plan::{Between, Nanos, Ratio, Step},
+    plan::{Between, Nanos, Ratio},
     shapes::Turn,
 };
 
@@ -26,7 +26,7 @@ pub use self::{
     failpoints::Failpoints,
     targets::{Target, declared_targets},
 };
-use super::{knobs, processes::GeneralSteps};
+use super::{Action, knobs};
 
 /// The name of the scenario of random plans.
 pub(crate) const SCENARIO: &str = "random";
@@ -51,17 +51,16 @@ pub(crate) fn recording_plan<S: System>(setup: S::Setup) -> Plan<S> {
 }
 
 /// Adds knobs and steps to an empty plan. Returns the time within which its episodes begin.
-pub(crate) fn add_faults<S: System<Action: GeneralSteps>>(plan: &mut Plan<S>, mut menu: Menu) -> Nanos {
+pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut menu: Menu) -> Nanos {
     let root = Seed::new(plan.seed).split(SCENARIO);
     let opening = Opening::draw(&mut menu, &mut root.split("recovery").stream());
     let (menu, opening_lasts) = (&menu, opening.lasting.0);
-    let into_own = |step: Step<super::Action>| Step { when: step.when, action: S::Action::from_general(step.action) };
     if let Some(limit) = menu.recovers_within {
         knobs::set(plan, knobs::RECOVERS_WITHIN, limit);
     }
     if let Some((steps, lasting)) = short::draw(menu, Turn::of(plan.seed), root.split("short").stream()) {
         add_latencies(plan, &mut root.split("knobs").stream(), Nanos::millis(5));
-        plan.steps = opening.followed_by(steps).into_iter().map(into_own).collect();
+        plan.steps = opening.followed_by(steps);
         return Nanos(opening_lasts + lasting.0);
     }
 
@@ -79,7 +78,7 @@ pub(crate) fn add_faults<S: System<Action: GeneralSteps>>(plan: &mut Plan<S>, mu
     }
     let lasting = Nanos(opening_lasts + horizon.0);
     knobs::set(plan, knobs::RUN_FOR, lasting);
-    plan.steps = opening.followed_by(episodes::draw(menu, horizon, root)).into_iter().map(into_own).collect();
+    plan.steps = opening.followed_by(episodes::draw(menu, horizon, root));
     lasting
 }
 

@@ -5,8 +5,10 @@
 use std::{fs, io, sync::Arc, thread, time::Duration};
 
 use env::{Bytes, Delivery, Env};
-use harness::{Outcome, Plan, RunOptions, System, check::CheckSpec, plan::Vocabulary, verdict::Class};
-use sim::cluster::{self, Action};
+use harness::{Outcome, Plan, RunOptions, Scenario, System, check::CheckSpec, plan::Vocabulary, verdict::Class};
+use sim::runner::Action;
+
+use crate::processes::{self, Processes};
 
 harness::facts! {
     /// A process runs.
@@ -17,11 +19,17 @@ harness::facts! {
 struct Beating;
 
 impl System for Beating {
-    harness::small_system!(processes: ["node-1", "node-2"], clients: ["client"]);
+    const COMMAND: &'static str = "";
+
+    type Setup = Processes;
+    harness::small_system!(@shared);
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
-        let behaviour = plan.scenario.clone();
-        cluster::run(plan, options, move |name, env| beat(name, env, behaviour.clone()))
+        processes::run(plan, options, |name, env, behaviour| Box::pin(beat(name, env, behaviour)))
+    }
+
+    fn swarm() -> &'static Scenario<Self> {
+        const { &processes::without_steps() }
     }
 
     fn checks() -> &'static [CheckSpec<Self>] {
@@ -93,7 +101,7 @@ fn a_process_that_fails_or_calls_the_host_fails_the_run() {
             "process-panics",
             ["panicked at sim/tests/simulation/cluster.rs:", "no configuration", "return an error"],
         ),
-        ("fails", "process-fails", ["returned an error: no quorum", "cluster.rs:", "handle the error"]),
+        ("fails", "process-fails", ["returned an error: no quorum", "processes.rs:", "handle the error"]),
         ("starts-thread", "process-uses-host", ["called std::thread::spawn()", "cluster::use_host", "`Env::spawn`"]),
         ("opens-file", "process-uses-host", ["/etc/hostname", "cluster::use_host", "use the disk of its `Env`"]),
     ] {

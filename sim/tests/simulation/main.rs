@@ -9,6 +9,7 @@ mod disk_model;
 mod env;
 mod host;
 mod outcome;
+mod processes;
 mod raft;
 mod runner;
 mod script;

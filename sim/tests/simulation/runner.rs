@@ -4,13 +4,15 @@ use std::{io, sync::Arc, time::Duration};
 
 use env::{Delivery, Env};
 use harness::{
-    Body, Event, Outcome, Plan, RunOptions, System,
+    Body, Event, Outcome, Plan, RunOptions, Scenario, System,
     check::{Check, CheckSpec, Judged, Violation},
     plan::Vocabulary,
     verdict::Class,
 };
 use parking_lot::Mutex;
-use sim::runner::{self, Action};
+use sim::runner::Action;
+
+use crate::processes::{self, Processes};
 
 harness::facts! {
     /// A node runs.
@@ -26,11 +28,17 @@ struct Echo;
 type Beats = Arc<Mutex<Vec<(u64, u16)>>>;
 
 impl System for Echo {
-    harness::small_system!(processes: ["node-1", "node-2", "node-3"], clients: ["client"]);
+    const COMMAND: &'static str = "";
+
+    type Setup = Processes;
+    harness::small_system!(@shared);
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
-        let behaviour = plan.scenario.clone();
-        runner::run(plan, options, move |name, env| main(name, env, behaviour.clone()))
+        processes::run(plan, options, |name, env, behaviour| Box::pin(main(name, env, behaviour)))
+    }
+
+    fn swarm() -> &'static Scenario<Self> {
+        const { &processes::without_steps() }
     }
 
     fn checks() -> &'static [CheckSpec<Self>] {

@@ -12,7 +12,9 @@ use std::{
 
 use harness::{
     GenerateOptions, Plan, RunOptions,
-    cli::{exit, input::Refused, meter::medians, output},
+    cli::{meter::medians, output},
+    error::Refused,
+    exit,
     system::Setup as _,
 };
 use machine::native::RealKernel;

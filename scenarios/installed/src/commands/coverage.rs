@@ -20,9 +20,9 @@ use std::{
 use anyhow::Context as _;
 use harness::{
     GenerateOptions,
-    campaign::overwrite::OutputKind,
+    campaign::overwrite::{self, OutputKind},
     cli::{
-        self, Paths, Seeds, input,
+        self, Paths, Seeds,
         output::{self, progress},
     },
     error::Refused,
@@ -93,7 +93,7 @@ impl Args {
         let system = self.paths.apply(file::read(&self.system)?)?;
         let system_name = self.system.file_stem().unwrap_or_default();
         let out = self.out.clone().unwrap_or_else(|| PathBuf::from("target/reenact/coverage").join(system_name));
-        input::out_folder("--out", &out)?;
+        overwrite::out_folder("--out", &out)?;
         let page_path = out.join("index.html");
         let lcov_path = out.join("coverage.info");
         OutputKind::Page.check_replaceable("--out", &page_path)?;

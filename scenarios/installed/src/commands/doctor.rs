@@ -5,7 +5,9 @@
 
 use harness::{
     Plan, RunOptions,
-    cli::{exit, input::Refused, output},
+    cli::output,
+    error::Refused,
+    exit,
     plan::Vocabulary,
     verdict::{Class, Verdict},
 };

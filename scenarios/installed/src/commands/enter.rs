@@ -16,7 +16,9 @@ use std::{
 
 use anyhow::anyhow;
 use harness::{
-    cli::{exit, input, output},
+    cli::{input, output},
+    error::Refused,
+    exit,
     plan::{Nanos, Vocabulary},
 };
 
@@ -66,10 +68,10 @@ impl Args {
         let machine = self.machine.unwrap_or_else(|| names[0].clone());
         if !names.contains(&machine) {
             let problem = format!("there is no machine `{machine}`; there are: {}", names.join(", "));
-            return Err(input::Refused(format!("{}: {problem}", self.file.display())).into());
+            return Err(Refused(format!("{}: {problem}", self.file.display())).into());
         }
         if self.command.iter().any(|line| line.trim_end().contains('\n')) {
-            return Err(input::Refused("--command takes one line; join the lines with `;`".to_owned()).into());
+            return Err(Refused("--command takes one line; join the lines with `;`".to_owned()).into());
         }
 
         let has_prompt = self.command.is_empty() && io::stdin().is_terminal();

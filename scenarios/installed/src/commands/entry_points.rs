@@ -21,14 +21,6 @@ pub fn alone() -> ExitCode {
     inside().unwrap_or_else(|| cli::main_of::<Commands>(&[system()]))
 }
 
-/// The `main` function for a binary that has a separate command line for another system. Returns `None` if the
-/// arguments are not about installed programs, so that the caller can pass them to that other command line.
-///
-/// To serve both systems with one command line, use [`harness::cli::main_of`] instead.
-pub fn main() -> Option<ExitCode> {
-    inside().or_else(cli::main_if_named::<Installed, Commands>)
-}
-
 /// Returns installed programs as a type-erased system, for a binary that serves several systems. That binary must call
 /// [`inside`] first.
 pub fn system() -> &'static AnySystem {

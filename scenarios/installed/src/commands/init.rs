@@ -4,10 +4,7 @@
 
 use std::{fs, path::Path};
 
-use harness::{
-    System as _,
-    cli::{exit, input::Refused, output},
-};
+use harness::{System as _, cli::output, error::Refused, exit};
 
 use crate::spec::{Installed, date};
 

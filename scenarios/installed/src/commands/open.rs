@@ -17,7 +17,9 @@ use std::{
 
 use harness::{
     Plan,
-    cli::{exit, input::Refused, output, state},
+    cli::{output, state},
+    error::Refused,
+    exit,
     plan::Vocabulary,
     system::Setup as _,
 };

@@ -26,10 +26,11 @@ use std::{
 use harness::{
     any::{AnyPlan, AnySystem},
     cli::{
-        self, exit,
-        input::Refused,
+        self,
         output::{self, hint, progress},
     },
+    error::Refused,
+    exit,
     plan::{Nanos, field::quoted},
 };
 

@@ -239,10 +239,10 @@ fn build_response(
 ) -> Result<CheckedRun, Stop> {
     let stamp = world.stamp();
     world.recorder().finish(stamp);
-    let mut record = world.recorder().take_record();
+    let mut record = world.recorder().recorded();
     failures::add_machine_kind_and_step(world.core(), &mut record);
     story::add(world.core(), &job.mask, &mut record);
-    record.run.operations += world.unrecorded_operations();
+    record.operations += world.unrecorded_operations();
 
     let used_files = [used::files_used_by_run(world, job), listings.mounted].concat();
     record.evidence.extend(script::evidence::rows(world, &listings.releases, end.is_complete));
@@ -252,8 +252,8 @@ fn build_response(
 
     world.cluster().end_transcript().or_else(|error| fail("files", error.to_string()))?;
     let trace_hash = world.cluster().trace().0.hash;
-    let failed_node = record.run.violation.as_ref().and_then(|record| record.violation.node);
-    let events = record.run.file.take();
+    let failed_node = record.violation.as_ref().and_then(|record| record.violation.node);
+    let events = record.file.take();
     let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure: end.failure };
     // The result must be the same for a plan and for its saved form.
     let counts_all_jumps = world.cluster().counts_all_jumps();
@@ -280,7 +280,7 @@ fn build_response(
         let failed = failed_node.map(|node| node.name.clone());
         let disks =
             world.machines().nodes().map(|node| (world.machine_name(node), world.cluster().image(node as HostId)));
-        let state = FailureState { plan: plan.to_string(), disks: Default::default(), failed, notes };
+        let state = FailureState { plan: plan.to_string(), disks: Default::default(), failed };
         destination.store(state, disks, &mut result);
     } else {
         let compared = workloads::operations::compared_line_kinds(world);

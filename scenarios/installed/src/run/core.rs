@@ -135,7 +135,7 @@ impl<'a> Core<'a> {
         if is_for_report {
             cluster.keep_payloads();
         }
-        let prints_log = options.log.is_some() && !recorder.wants_timeline();
+        let prints_log = options.log.is_some();
 
         Ok(Self {
             plan,

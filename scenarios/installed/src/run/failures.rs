@@ -3,7 +3,7 @@
 
 use harness::{
     failure::{FailureDetails, SubjectKind},
-    recorder::Record,
+    recorder::RecordedRun,
 };
 
 use super::core::Core;
@@ -11,8 +11,8 @@ use crate::spec::steps::Action;
 
 /// Sets the machine kind and the number of the related step in each failure of `record`, which holds what the event
 /// recorder collected during the run. It does nothing if the run had no violation.
-pub fn add_machine_kind_and_step(core: &Core<'_>, record: &mut Record) {
-    let Some(violation) = &record.run.violation else { return };
+pub fn add_machine_kind_and_step(core: &Core<'_>, record: &mut RecordedRun) {
+    let Some(violation) = &record.violation else { return };
     // A crash may be reported only at the end of the run. Its violation still has the time of the crash, so the steps
     // after the crash are left out.
     let effective_steps: Vec<usize> = core.effective_steps_until(violation.time_ns).collect();

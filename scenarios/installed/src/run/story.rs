@@ -24,7 +24,7 @@ mod warnings;
 
 use std::collections::BTreeSet;
 
-use harness::{Body, plan::Nanos, recorder::Record, text::counted};
+use harness::{Body, plan::Nanos, recorder::RecordedRun, text::counted};
 
 use self::item::Item;
 use super::core::Core;
@@ -96,7 +96,7 @@ enum Distance {
 }
 
 /// Adds to `record` everything that the run itself shows about the cause of its failure, if it produces a report.
-pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
+pub fn add(core: &Core<'_>, mask: &Mask, record: &mut RecordedRun) {
     add_item_story(core, mask, record);
     damage::add(core, mask, record);
 }
@@ -104,9 +104,9 @@ pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
 /// Adds to `record` the report section that tells what happened to a lost or duplicated item, such as a key's value,
 /// and ranks the faults by how likely they caused that. It does nothing unless the run produces a report, and its first
 /// failure is about such an item. `mask` hides secrets in quoted log lines.
-fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut Record) {
+fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut RecordedRun) {
     let Some(story) = &mut record.story else { return };
-    let Some(violation) = &record.run.violation else { return };
+    let Some(violation) = &record.violation else { return };
     let Some(failure) = record.failures.first() else { return };
     if failure.check == LINEARIZABLE {
         stale_read::add(core, mask, &violation.violation, story);

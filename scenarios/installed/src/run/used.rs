@@ -27,10 +27,6 @@ pub struct FailureState {
     /// The name of the node whose event revealed the violation. `None` if a client's event revealed it.
     #[serde(default)]
     pub failed: Option<String>,
-    /// A copy of the run's notes. The released API passes only an `Outcome`, which has a field for this state but none
-    /// for notes.
-    #[serde(flatten, skip_deserializing)]
-    pub notes: RunNotes,
 }
 
 /// The details of a failing run that later commands need to shrink the plan, explain the failure and save it as a

@@ -96,15 +96,6 @@ impl SystemFile {
         }
     }
 
-    /// Guesses whether a text is a system file rather than a plan, without parsing it. Returns true if some line starts
-    /// with `[node` or `[test]`, and none starts with `reenact`.
-    pub fn looks_like_system_file(text: &str) -> bool {
-        let has_line_starting_with = |prefix: &str| {
-            text.lines().any(|line| line.trim_start_matches('\u{feff}').trim_start().starts_with(prefix))
-        };
-        (has_line_starting_with("[node") || has_line_starting_with("[test]")) && !has_line_starting_with("reenact")
-    }
-
     /// Rejects a `[run]` table with which random plans would do nothing: its `time` is below 1 ms, or none of the
     /// `faults` that it lists applies to this system.
     fn validate_for_random_plans(&self, run: &Fields<'_, '_>) -> Result<(), PlanError> {

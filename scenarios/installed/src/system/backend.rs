@@ -108,10 +108,6 @@ impl Backend for Installed {
         terms::describe(term)
     }
 
-    fn describe_term_as_released(&self, term: &Term) -> Option<String> {
-        terms::describe_as_released(term)
-    }
-
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
         summary::lines(system_file(setup), coverage, evidence)
     }
@@ -283,9 +279,5 @@ impl Backend for Installed {
 
     fn can_enter(&self) -> bool {
         true
-    }
-
-    fn earlier_worker_variables(&self) -> &'static [&'static str] {
-        &["REENACT_SYSTEM"]
     }
 }

@@ -82,18 +82,6 @@ pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) ->
     lines
 }
 
-/// Explains a plan's failure for the released `External` trait, which provides no `RunResult`. Returns report lines
-/// that cover only lost writes and the plan's network settings. `system_calls` is the length of the failing run, and
-/// matters only for `Depth::IfCheap`.
-pub fn report_lines_without_result(plan: &Plan<Installed>, system_calls: u64, depth: Depth) -> Vec<String> {
-    let lost_writes = match depth {
-        Depth::IfCheap => lost_write_lines_if_cheap(plan, system_calls),
-        Depth::Until(deadline) => lost_write_lines(plan, Effort::Until(deadline)),
-        Depth::Full => lost_write_lines(plan, Effort::Full),
-    };
-    [network_knob_lines(plan), lost_writes].concat()
-}
-
 /// If the user's own test (the `[test]` table) failed the run, returns its output, followed by its threads' stacks if
 /// it hung. Returns nothing for other failures.
 pub fn test_output(result: &RunResult) -> Vec<String> {

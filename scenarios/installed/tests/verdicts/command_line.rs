@@ -105,7 +105,7 @@ fn a_link_finds_the_scripts_beside_its_target() {
 fn known_failures_are_reported_and_fail_nothing() {
     let folder = Folder::new(FRAGILE);
     let first = folder.json("run system.toml --seeds 1..8", 1);
-    let fingerprint = first["failures"][0]["outcome"]["verdict"]["fingerprint"].to_string();
+    let fingerprint = first["failures"][0]["fingerprint"].to_string();
     let failed = first["failures"].as_array().expect("a list").len();
     let seed = first["failures"][0]["seed"].as_str().expect("a text");
     assert!((1..8).contains(&failed), "{first}");

@@ -147,7 +147,7 @@ fn two_defects_that_one_checker_finds_have_two_fingerprints() {
     let verdicts = |defect: &str| {
         let run = reenact(folder.path(), &["run", "--defect", defect, "--seeds", "1..5", "--json"]);
         let json: serde_json::Value = serde_json::from_str(&stdout(&run, 1)).expect("one JSON object");
-        let verdicts = json["failures"].as_array().expect("a list").iter().map(|run| &run["outcome"]["verdict"]);
+        let verdicts = json["failures"].as_array().expect("a list").iter().map(|run| &run["failures"][0]);
         let pair = |verdict: &serde_json::Value| (verdict["check"].to_string(), verdict["fingerprint"].to_string());
         verdicts.map(pair).collect::<BTreeSet<_>>()
     };

@@ -1,8 +1,6 @@
 //! The trait through which commands run a system's plans and query its system file.
 //!
-//! The `installed` crate implements [`Backend`] directly. Every other system uses the adapter in `released`, which
-//! forwards to the released traits [`System`](crate::System) and [`External`](crate::system::External). Add new hooks
-//! here, so that the released traits do not grow.
+//! The `installed` crate implements [`Backend`]. Its defaults serve every system without a system file.
 
 use std::{
     collections::BTreeSet,
@@ -31,17 +29,23 @@ use crate::{
 pub trait Backend: Sync {
     /// Runs one plan. If `limit` is set, the run should stop after that much real time, and report what was still
     /// running.
-    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult;
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+        plan.system.typed.run(plan, options, limit)
+    }
 
     /// Parses the system file at `name`, and returns it as the setup of a plan without steps. Returns `None` if this
     /// command-line argument does not name a system file.
-    fn read_system_file(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>>;
+    fn read_system_file(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
+        system.typed.refuse_system_file(name).map(Err)
+    }
 
     /// Returns the function that generates plans for a system file, or `None` if the scenarios' own generators do that.
     ///
     /// A command creates one planner, so the planner can cache what it learns about the system. A plan must not depend
     /// on which plans were generated before it.
-    fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner>;
+    fn planner(&self, _setup: &AnyPlan, _plans: PlansFor) -> Option<AnyPlanner> {
+        None
+    }
 
     /// Returns a planner that aims its faults at whatever the `--focus` words name, or `None` if this system or system
     /// file does not support that.
@@ -61,44 +65,59 @@ pub trait Backend: Sync {
     /// gets a first verdict quickly.
     fn first_without_recording(
         &self,
-        setup: &AnyPlan,
-        candidates: &[(&str, u64)],
-        options: &GenerateOptions,
-    ) -> Option<usize>;
+        _setup: &AnyPlan,
+        _candidates: &[(&str, u64)],
+        _options: &GenerateOptions,
+    ) -> Option<usize> {
+        None
+    }
 
     /// Performs the recording runs, which find places to inject faults. Returns the plan of the first such run that
     /// finds a bug, unless the user listed that failure under `known`.
-    fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan>;
+    fn failed_recording(&self, _setup: &AnyPlan) -> Option<AnyPlan> {
+        None
+    }
 
     /// Returns the steps, settings and faults that random plans deliberately omit for this system file, so that
     /// campaigns do not report them as gaps in coverage.
-    fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut>;
+    fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut> {
+        setup.system.typed.left_out()
+    }
 
     /// Returns, as text, the parts of a system file that determine which plan each seed generates. A failure rate
     /// measured with one file does not apply to a file for which this text differs.
-    fn plan_generation_inputs(&self, setup: &AnyPlan) -> String;
+    fn plan_generation_inputs(&self, setup: &AnyPlan) -> String {
+        setup.system.typed.identity(setup)
+    }
 
     /// Returns the rows that the `list` command prints for the list named `list`, filtered by the name `pattern`.
     /// Returns `None` if that list does not depend on the system file.
-    fn list_entries(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
+    fn list_entries(
+        &self,
+        _setup: &AnyPlan,
+        _list: &str,
+        _pattern: Option<&str>,
+    ) -> Option<Result<Vec<Entry>, String>> {
+        None
+    }
 
     /// Returns the text to print for a [`Term`], a structured identifier such as `["fault", "kill"]`. Returns `None` if
     /// the system has no wording for it.
-    fn describe_term(&self, term: &Term) -> Option<String>;
-
-    /// Returns the text that earlier releases printed for a [`Term`]. `--json` uses that text in its keys, which must
-    /// stay the same when a message is reworded.
-    fn describe_term_as_released(&self, term: &Term) -> Option<String> {
-        self.describe_term(term)
+    fn describe_term(&self, _term: &Term) -> Option<String> {
+        None
     }
 
     /// Returns summary lines that say what a set of runs checked and did not check. `coverage` and `evidence` are
     /// totals over those runs.
-    fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String>;
+    fn summary(&self, _setup: &AnyPlan, _coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
+        evidence.unreachable_steps().map(|term| format!("not checked: {}", term.plain_words())).collect()
+    }
 
     /// Returns the names of the host files that a failing run used. The saved plan records their hashes, so that
     /// `replay` can report which ones changed.
-    fn used_files(&self, result: &RunResult) -> Vec<String>;
+    fn used_files(&self, _result: &RunResult) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Returns the names of the host files whose modification times a failing run saw. The saved plan records those
     /// times, so that `replay` can report which ones changed.
@@ -108,22 +127,32 @@ pub trait Backend: Sync {
 
     /// Returns the names of the host files, such as binaries and scripts, that runs of this system file will use, as
     /// far as they are known before the first run.
-    fn expected_files(&self, setup: &AnyPlan) -> Vec<String>;
+    fn expected_files(&self, _setup: &AnyPlan) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Converts a file name returned by `used_files` or `expected_files` to its path on this host.
-    fn host_path(&self, setup: &AnyPlan, name: &str) -> PathBuf;
+    fn host_path(&self, _setup: &AnyPlan, name: &str) -> PathBuf {
+        name.into()
+    }
 
     /// Returns the file names that programs can see in the system file's directory: those that the run with `result`
     /// saw, or the current ones if `result` is `None`.
-    fn directory_listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String>;
+    fn directory_listing(&self, _setup: &AnyPlan, _result: Option<&RunResult>) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Returns the directories of the release under test and of the release to upgrade to. They come from `--path` and
     /// `--upgrade-path`, or else from the system file.
-    fn release_directories(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2];
+    fn release_directories(&self, _setup: &AnyPlan) -> [Option<PathBuf>; 2] {
+        [None, None]
+    }
 
     /// Returns a copy of the saved `plan` whose system file is replaced by the one in `setup`, and a sentence for each
     /// difference between the two files.
-    fn rebase(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>);
+    fn rebase(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
+        (plan.system.typed.with_setup_of(plan, setup), Vec::new())
+    }
 
     /// Compares a saved plan with its copy that uses the current system file (see [`Backend::rebase`]). Returns an
     /// identifier for each changed setting that could hide the plan's recorded failure.
@@ -133,7 +162,7 @@ pub trait Backend: Sync {
 
     /// Adds the system-specific conditions of a failure to `needs`, such as its workload and its releases. A later pass
     /// counts only if it meets them. The caller has already filled in the steps and the checker.
-    fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
+    fn add_needs(&self, _plan: &AnyPlan, _failure: &RecordedFailure, _evidence: &Evidence, _needs: &mut Needs) {}
 
     /// After a failure of the user's own test suite, adds test cases to `needs`, the conditions that a later pass must
     /// meet. The later run must then really pass those cases, rather than skip them. It also adds variables that the
@@ -142,7 +171,9 @@ pub trait Backend: Sync {
 
     /// Returns the conditions of a saved plan's original failure (`needs.had`), such as its workload, that the run with
     /// `result` did not meet. If there are any, a pass does not show that the bug is fixed.
-    fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term>;
+    fn unmet_needs(&self, _plan: &AnyPlan, _result: &RunResult, _needs: &Needs) -> Vec<Term> {
+        Vec::new()
+    }
 
     /// Returns `setup` with the timing settings of the saved `plan`, and a sentence for each one that differed.
     fn with_timing_of(&self, setup: &AnyPlan, _plan: &AnyPlan) -> (AnyPlan, Vec<String>) {
@@ -201,14 +232,18 @@ pub trait Backend: Sync {
     }
 
     /// Whether an excuse (an event that relaxes one rule of a checker) could keep this failure from being reported.
-    fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool;
+    fn can_hide(&self, _excuse: &Term, _failure: &RecordedFailure) -> bool {
+        true
+    }
 
     /// Returns labels for the parts of a failing plan that may have caused the failure: kinds of steps, crash points,
     /// and the values that the plan picked from lists in the system file. The labels distinguish failures with the same
     /// fingerprint, and contain no commas.
     ///
     /// Returns `None` if fingerprints alone distinguish this system's failures.
-    fn possible_causes(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>>;
+    fn possible_causes(&self, _plan: &AnyPlan, _result: &RunResult) -> Option<Vec<String>> {
+        None
+    }
 
     /// Returns the parts after `when` of the `known` entry to suggest for a shrunk plan.
     fn suggested_cause(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
@@ -223,7 +258,9 @@ pub trait Backend: Sync {
 
     /// Returns plans with fewer steps that `shrink` tries before its general search, each with a description of the
     /// change.
-    fn shrink_shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)>;
+    fn shrink_shortcuts(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<(String, AnyPlan)> {
+        Vec::new()
+    }
 
     /// Returns variants of a shrunk plan whose faults wait for an event instead of a fixed time, so that they survive
     /// changes in timing. The most robust one comes first, and each comes with a description of the change.
@@ -233,7 +270,9 @@ pub trait Backend: Sync {
 
     /// Returns a copy of the plan without its faults. Commands run it after a violation, to see whether the failure
     /// depends on a fault. Returns `None` if the system does not support that.
-    fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan>;
+    fn without_faults(&self, _plan: &AnyPlan) -> Option<AnyPlan> {
+        None
+    }
 
     /// Returns the plan as release 0.5.0 would write it, without the `kernel` key (the version of the simulated
     /// kernel), which that release rejects. `compare` falls back to this form for an old build. Returns `None` if the
@@ -243,7 +282,9 @@ pub trait Backend: Sync {
     }
 
     /// Returns an extra line of advice for the report when the plan also fails without its faults, with this `verdict`.
-    fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String>;
+    fn advice_without_faults(&self, _setup: &AnyPlan, _verdict: &Verdict) -> Option<String> {
+        None
+    }
 
     /// Searches for the step that causes a violation, by passing variants of its plan to `run`.
     fn find_cause(&self, _plan: &AnyPlan, _result: &RunResult, _search: Search, _run: RunVariant<'_>) -> Diagnosis {
@@ -264,27 +305,42 @@ pub trait Backend: Sync {
     }
 
     /// Returns report lines that explain why a run failed. This may perform more runs, as far as `depth` allows.
-    fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String>;
+    fn explain(&self, plan: &AnyPlan, _result: &RunResult, depth: Depth) -> Vec<String> {
+        match depth {
+            Depth::IfCheap | Depth::Full => plan.system.typed.explain(plan),
+            // The failure's report already included the explanation, so `shrink` does not repeat it.
+            Depth::Until(_) => Vec::new(),
+        }
+    }
 
     /// Returns the lines of a shell script that repeats the plan's operations on a real server. The result is empty if
     /// the plan has no such operations.
-    fn reproduction_script(&self, plan: &AnyPlan) -> Vec<String>;
+    fn reproduction_script(&self, _plan: &AnyPlan) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Returns the lines that the user's own test printed, if that test is why the run failed.
-    fn test_output(&self, result: &RunResult) -> Vec<String>;
+    fn test_output(&self, _result: &RunResult) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Whether the `open` command can start a program on the state that a failing run of this system file leaves
     /// behind.
-    fn can_open(&self, setup: &AnyPlan) -> bool;
+    fn can_open(&self, _setup: &AnyPlan) -> bool {
+        true
+    }
 
     /// Whether this binary has the `enter` command, which runs the user's commands on the machines of a replayed run.
     /// If so, failure reports suggest it.
-    fn can_enter(&self) -> bool;
-
-    /// Returns the environment variables that a worker process from an earlier Reenact build needs in order to serve
-    /// this system. `compare` sets them to the empty string.
-    fn earlier_worker_variables(&self) -> &'static [&'static str];
+    fn can_enter(&self) -> bool {
+        false
+    }
 }
+
+/// The backend of a system that has none of its own.
+pub(super) struct WithoutSystemFile;
+
+impl Backend for WithoutSystemFile {}
 
 /// A type-erased function that generates the plan for a scenario name and a seed. [`AnyPlan::erase_planner`] creates
 /// one.

@@ -14,7 +14,7 @@ use crate::{
         measured::MeasuredTest, written::WrittenBytes,
     },
     result::RunResult,
-    system::{KnownEntry, PlannerWithEvidence, Setup as _, System},
+    system::{KnownEntry, Planner, Setup as _, System},
     verdict::Verdict,
 };
 
@@ -139,7 +139,7 @@ impl AnyPlan {
 
     /// Wraps a planner (a function that generates the plan for a scenario and a seed) so that it returns type-erased
     /// plans. `self` only supplies the [`AnySystem`].
-    pub fn erase_planner<S: System>(&self, planner: PlannerWithEvidence<S>) -> AnyPlanner {
+    pub fn erase_planner<S: System>(&self, planner: Planner<S>) -> AnyPlanner {
         let system = self.system;
         Arc::new(move |scenario, seed, options| match planner(scenario, seed, options) {
             Ok((plan, planner_evidence)) => Ok(Self { planner_evidence, ..Self::new(system, plan) }),

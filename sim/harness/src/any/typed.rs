@@ -3,24 +3,26 @@
 //! Each method recovers the typed plan, calls generic code, and erases the type of the result. This file is compiled
 //! once for each system, so keep its methods thin.
 
-use std::{io::BufRead, marker::PhantomData, path::Path};
+use std::{io::BufRead, marker::PhantomData, path::Path, time::Duration};
 
 use super::{AnyPlan, AnySystem};
 use crate::{
     aiming::Recording,
     check::{Checks, Tally, Violation},
+    error::Refused,
     event::{
         Event, Header,
         file::{FileError, Reader},
         readable,
     },
+    migrate::Renamed,
     plan::{Knobs, On, Place, Plan, PlanError, Remark, When, step::describe_step},
     registry::{self, List},
-    renamed::Renamed,
-    run::LeftOut,
+    result::RunResult,
+    run::{LeftOut, RunOptions},
     scenario::{self, GenerateOptions},
     shrink::{self, Attempt, Search},
-    system::{Setup as _, State, System, Tried, external},
+    system::{Setup as _, State, System, Tried},
 };
 
 /// An object-safe wrapper around the generic functions of a [`System`] and its plans. `PhantomData<S>` implements it.
@@ -28,6 +30,14 @@ use crate::{
 /// A `system` parameter must be the [`AnySystem`] that owns this object. A `setup` parameter is a plan of which only
 /// the setup matters.
 pub(crate) trait TypedOperations: Sync {
+    /// Runs a plan, within a real-time `limit` if there is one.
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult;
+    /// See [`System::explain`].
+    fn explain(&self, plan: &AnyPlan) -> Vec<String>;
+    /// See [`System::refuse_system_file`].
+    fn refuse_system_file(&self, name: &Path) -> Option<Refused>;
+    /// Returns a copy of the plan with another setup.
+    fn with_setup_of(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan;
     /// Parses the text of a plan, including the `[recorded.*]` tables that describe its earlier failure.
     fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError>;
     /// Finds the names in a plan's text that were renamed after a release, with their lines and columns, so that
@@ -155,6 +165,25 @@ pub(crate) struct Simplification {
 }
 
 impl<S: System> TypedOperations for PhantomData<S> {
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+        match limit {
+            Some(limit) => S::run_within(&plan.typed(), options, limit),
+            None => S::run(&plan.typed(), options),
+        }
+    }
+
+    fn explain(&self, plan: &AnyPlan) -> Vec<String> {
+        S::explain(&plan.typed())
+    }
+
+    fn refuse_system_file(&self, name: &Path) -> Option<Refused> {
+        S::refuse_system_file(name)
+    }
+
+    fn with_setup_of(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan {
+        plan.erase_plan(Plan::<S> { setup: setup.setup::<S>().clone(), ..plan.typed() })
+    }
+
     fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError> {
         AnyPlan::new(system, Plan::<S>::parse(text, &system.vocabulary)?).with_recorded_tables(text)
     }
@@ -241,10 +270,10 @@ impl<S: System> TypedOperations for PhantomData<S> {
         options: &GenerateOptions,
     ) -> AnyPlan {
         let scenario = scenario::find::<S>(name).expect("commands check the names of scenarios");
-        let plan = match setup {
-            Some(setup) => external::for_system::<S>().plan(&setup.typed::<S>().setup, scenario, seed, options),
-            None => (scenario.generate)(seed, options),
-        };
+        let mut plan = (scenario.generate)(seed, options);
+        if let Some(setup) = setup {
+            plan.setup = setup.setup::<S>().clone();
+        }
         AnyPlan::new(system, plan)
     }
 

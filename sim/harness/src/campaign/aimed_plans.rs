@@ -4,9 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use crate::{
     RunOptions,
-    aiming::{self, Recording},
+    aiming::Recording,
     any::{AnyPlan, AnyPlanner, AnySystem, AnyUnplanned},
-    notices,
     pool::auxiliary_runs,
     verdict::Class,
 };
@@ -23,7 +22,7 @@ struct Recorded {
 
 /// Returns the planner for a system, if it aims its faults. The first random plan waits for the recording run.
 pub(crate) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
-    if !system.aims_faults {
+    if !system.is_declared {
         return None;
     }
     let fault_free = system.typed.recording_plan(system);
@@ -48,16 +47,12 @@ pub(crate) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
 /// Performs the recording run. The error says why it has no verdict.
 fn record(plan: &AnyPlan) -> Result<Recorded, String> {
     let system = plan.system;
-    if !system.sites.is_empty() && system.steps.iter().all(|kind| kind.name != "failpoint") {
-        notices::hint("no step of `sim::cluster` sets failpoints; use `sim::runner` to test yours");
-    }
-
-    let options = RunOptions { log: Some(aiming::LOG_FILTER.to_owned()), without_hash: true, ..RunOptions::default() };
+    let options = RunOptions { targets: true, without_hash: true, ..RunOptions::default() };
     let result = auxiliary_runs::in_worker(system, plan.to_string(), options, auxiliary_runs::requested_limit());
     let class = result.verdict.class;
     if class == Class::Harness {
         return Err(result.verdict.detail);
     }
-    let recording = Recording::from_timeline(&result.timeline).ok_or("`System::run` did not pass on its options")?;
+    let recording = *result.targets.ok_or("`System::run` did not pass on its options")?;
     Ok(Recorded { recording, has_failed: class.is_violation() || class == Class::Inconclusive })
 }

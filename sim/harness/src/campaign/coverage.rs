@@ -7,10 +7,10 @@
 //! |---|---|
 //! | `states` | counts distinct abstract states, and estimates the chance of reaching a new one |
 //! | `gaps` | lists what no run reached |
-//! | `released` | reads records and totals from the corpora of earlier releases |
+//! | `migrate` | applies [`crate::migrate`] to stored records and totals |
 
 pub mod gaps;
-mod released;
+mod migrate;
 pub mod states;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -140,7 +140,7 @@ impl<'a> Assessor<'a> {
         }
         // A system without checkers tests only that no process fails. On the cluster runner, a server that never
         // replies still reports facts, so they prove nothing.
-        let has_evidence = !totals.checks.is_empty() || (!totals.facts.is_empty() && !self.system.aims_faults);
+        let has_evidence = !totals.checks.is_empty() || (!totals.facts.is_empty() && !self.system.is_declared);
         let nothing_checked = !has_evidence && !self.system.checkers.is_empty();
         if nothing_checked && passed > 0 {
             reasons.push(InconclusiveReason::NothingChecked);

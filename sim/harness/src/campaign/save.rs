@@ -21,7 +21,7 @@ use crate::{
     report::{
         RunHistory,
         blame::Blame,
-        page::{AnyPage, Others},
+        page::{Others, Page},
     },
     result::RunResult,
 };
@@ -223,8 +223,7 @@ pub fn write_html(
     blame: Option<&Blame>,
 ) -> anyhow::Result<()> {
     let commands = failure_text::replay_and_shrink_commands(plan.system, plan_file);
-    let page =
-        AnyPage { plan, result, history, build: &crate::version::build_id(), commands: &commands, others, blame };
+    let page = Page { plan, result, history, build: &crate::version::build_id(), commands: &commands, others, blame };
     write_atomically(out, &page.html())
 }
 

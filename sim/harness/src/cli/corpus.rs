@@ -11,7 +11,7 @@ use comfy_table::{CellAlignment, Table, presets};
 use serde_json::json;
 
 use crate::{
-    any::{AnySystem, Systems},
+    any::Systems,
     called,
     campaign::corpus::{
         directory::Corpus,
@@ -37,20 +37,6 @@ pub fn resolve_dir(corpus_option: Option<&Path>, system_file: Option<&Path>) -> 
         (None, Some(file)) => Path::new("target/reenact/corpus-of").join(file.file_stem().unwrap_or_default()),
         (None, None) => DEFAULT_DIR.into(),
     }
-}
-
-/// Returns the system that the corpus in `dir` tests, according to its current campaign or else its saved plans.
-/// Returns `None` if `dir` is not a readable corpus of one of `systems`.
-pub fn detect_system(systems: Systems, dir: &Path) -> Option<&'static AnySystem> {
-    let corpus = Corpus::open(systems, dir).ok()?;
-    let mut reader = Reader::read_only();
-    if let Some(header) = corpus.current_campaign(&mut reader).ok()?
-        && let Some(system) = header.identity.system(systems)
-    {
-        return Some(system);
-    }
-    let failures = corpus.failures(&mut reader).ok()?;
-    failures.iter().find_map(|failure| Some(failure.smallest_plan()?.system))
 }
 
 /// Arguments of `corpus`.

@@ -125,7 +125,9 @@ pub(super) fn defects(systems: Systems, args: Args) -> anyhow::Result<u8> {
 /// The body of a child process of `defects`. It runs random plans from `first_seed` on to catch each of the historic
 /// bugs in `defects`, and prints one line of JSON per bug for its parent to read.
 fn search_as_child(tested: &TestedSystem, defects: &[String], first_seed: u64, args: &Args) -> anyhow::Result<u8> {
-    worker::exit_with_parent(args.parent);
+    if let Some(parent) = args.parent {
+        worker::exit_with_parent(parent);
+    }
     let limits =
         SearchLimits { first_seed, cpu_seconds_max: args.seconds, runs_max: args.runs, only_check: args.by.clone() };
     for search in search::search_for_defects(tested, defects, &limits)? {

@@ -8,15 +8,11 @@ use crate::{
     any::{AnyPlan, AnySystem, Systems},
     called,
     campaign::save,
-    cli::{output, seeds::Seeds, tested::TestedSystem},
-    plan::{Place, Plan, PlanError, Remark, Vocabulary, decode_utf8, error::nearest, vocabulary},
-    renamed::Renamed,
-    scenario::{self, GenerateOptions, Scenario},
-    system::System,
-};
-pub use crate::{
-    campaign::overwrite::{out_file, out_folder},
+    cli::{output, tested::TestedSystem},
     error::Refused,
+    migrate::Renamed,
+    plan::{Place, Plan, PlanError, Remark, Vocabulary, decode_utf8, error::nearest},
+    system::System,
 };
 
 /// Whether two paths resolve to the same existing file or directory.
@@ -159,59 +155,9 @@ fn read_plan<P>(path: &Path, parse: impl FnOnce(&str) -> Result<ParsedPlan<P>, P
     Ok(plan)
 }
 
-/// Whether a file is a plan or a system file for one of `systems`, even if it contains errors.
-pub(crate) fn is_plan_or_system_file(systems: Systems, path: &Path) -> bool {
-    if !path.is_file() {
-        return false;
-    }
-    let Ok(text) = std::fs::read_to_string(path) else { return false };
-    if crate::plan::is_plan(&text) {
-        matches!(systems.find_for_plan(&text), Ok(Some(_)))
-    } else {
-        !matches!(TestedSystem::read(systems, path), Ok(None))
-    }
-}
-
-/// Finds a scenario by name.
-pub fn scenario<S: System>(name: &str) -> Result<&'static Scenario<S>, Refused> {
-    scenario::find::<S>(name)
-        .ok_or_else(|| unknown_name("scenario", name, scenario::all::<S>().map(|scenario| scenario.name)))
-}
-
-/// Generates a plan for each combination of scenario and seed. If `scenarios` is empty, uses the system's default
-/// scenarios.
-pub fn plans<S: System>(
-    scenarios: &[String],
-    seeds: &Seeds,
-    options: &GenerateOptions,
-) -> Result<Vec<Plan<S>>, Refused> {
-    let scenarios = if scenarios.is_empty() {
-        scenario::catalog::<S>()
-    } else {
-        scenarios.iter().map(|name| scenario::<S>(name)).collect::<Result<_, _>>()?
-    };
-    let generate = |scenario: &'static Scenario<S>| seeds.iter().map(|seed| (scenario.generate)(seed, options));
-    Ok(scenarios.into_iter().flat_map(generate).collect())
-}
-
-/// Checks that the processes of system `S` can report a fact (an event) with this name.
-pub fn fact<S: System>(name: &str) -> Result<(), Refused> {
-    validate_names("fact", &[name.to_owned()], S::facts().iter().map(|fact| fact.name)).map(drop)
-}
-
-/// Checks that each id names a historic defect of system `S`, and returns the ids without duplicates.
-pub fn defects<S: System>(ids: &[String]) -> Result<Vec<String>, Refused> {
-    validate_names("defect", ids, vocabulary::defects::<S>().map(|defect| defect.id()))
-}
-
 /// Checks that each id from `--defect` names a historic defect of `system`, and returns the ids without duplicates.
 pub(crate) fn validate_defects(system: &AnySystem, ids: &[String]) -> Result<Vec<String>, Refused> {
     validate_names("defect", ids, system.defects.iter().map(|defect| defect.id()))
-}
-
-/// Checks that each name is that of a checker of system `S`.
-pub fn checks<S: System>(checkers: &[String]) -> Result<(), Refused> {
-    validate_names("checker", checkers, S::checks().iter().map(|spec| spec.name)).map(drop)
 }
 
 /// Checks that each of `names` is among the `known` ones, and returns them without duplicates. `what` is their kind,

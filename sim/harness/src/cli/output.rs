@@ -6,7 +6,6 @@
 //! | `table` | the table of totals that `run` prints |
 //! | `brief` | the short form of the totals, and one line per failure |
 //! | `coverage` | the totals of a campaign |
-//! | `failure` | the released text reports, which take typed plans |
 //! | `json` | runs and their evidence in `--json` |
 //! | `terminal` | wraps sentences to the terminal |
 //! | `case` | a result as CI servers show it |
@@ -15,7 +14,6 @@
 pub(crate) mod brief;
 pub mod case;
 pub mod coverage;
-pub mod failure;
 mod github;
 pub(crate) mod json;
 mod junit;
@@ -30,7 +28,7 @@ use crate::notices::{
     Listener,
     progress::{Indicator, Work},
 };
-pub use crate::text::{self, counted};
+use crate::text;
 
 /// The exit status after standard output's pipe was closed. It is what a shell reports for a program killed by SIGPIPE
 /// (13).

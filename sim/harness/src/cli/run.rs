@@ -147,6 +147,14 @@ pub fn jobs(requested: Option<u16>) -> usize {
     requested.map_or_else(capacity::default_workers, usize::from)
 }
 
+/// Returns the `--run-timeout` of a parsed command line, whichever subcommand has it.
+pub(super) fn requested_timeout(matches: &clap::ArgMatches) -> Option<Nanos> {
+    match matches.subcommand() {
+        Some((_, arguments)) => requested_timeout(arguments),
+        None => matches.try_get_one("run_timeout").ok().flatten().copied(),
+    }
+}
+
 /// Parses the value of `--run-timeout`, a duration greater than zero.
 fn parse_timeout(text: &str) -> Result<Nanos, String> {
     match text.parse::<Nanos>() {

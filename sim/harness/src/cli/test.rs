@@ -13,18 +13,13 @@ pub use self::experiments::{Baseline, CaseFailure, CaseStudy, Experiments, Findi
 use crate::{
     any::{AnyPlan, AnySystem},
     campaign::overwrite,
-    cases::cause::{Cause, Diagnosis},
     cli::{
         output::server,
         run::{self, Jobs, PoolArgs, RunKind},
         seeds::Seeds,
         tested::{Paths, TestedSystem},
     },
-    plan::Plan,
     pool::interrupt,
-    result::RunResult,
-    run::Outcome,
-    system::System,
     text::{counted, inline},
 };
 
@@ -94,42 +89,6 @@ pub enum Always {
     OnlySimulated,
     /// The run without the simulation gave no result. The text says why.
     Unknown(String),
-}
-
-/// Adapts the callback of the released [`run()`] function to [`Experiments`]. That function does not compare the test
-/// with a run outside the simulation first, and does not look for the causes of failures.
-struct CallbackExperiments<S: System> {
-    /// Determines why the test failed with every seed, from the first failing run.
-    diagnose: fn(&Plan<S>, &Outcome) -> Always,
-    /// Always empty, because no runs precede the seeds.
-    baseline: Baseline,
-}
-
-impl<S: System> Experiments for CallbackExperiments<S> {
-    fn baseline(&self) -> &Baseline {
-        &self.baseline
-    }
-
-    fn diagnose_constant_failure(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always> {
-        Some((self.diagnose)(&plan.typed(), &result.clone().into()))
-    }
-
-    fn study(&self, _: &CaseFailure<'_>) -> CaseStudy {
-        CaseStudy { diagnosis: Diagnosis::new(Cause::Inconclusive), run: None, spent_calls: 0 }
-    }
-}
-
-/// Runs the plans for `setup` with each seed, prints the results, and returns the exit status.
-///
-/// For a user's test suite that runs by itself, pass `diagnose`. If every seed fails, it is called to determine why.
-pub fn run<S: System>(
-    setup: S::Setup,
-    args: Args,
-    diagnose: Option<fn(&Plan<S>, &Outcome) -> Always>,
-) -> anyhow::Result<u8> {
-    let experiments = diagnose.map(|diagnose| CallbackExperiments { diagnose, baseline: Baseline::default() });
-    let setup = AnyPlan::from_setup::<S>(AnySystem::of::<S>(), setup);
-    run_setup(setup, args, experiments.as_ref().map(|experiments| experiments as &dyn Experiments))
 }
 
 /// Runs the plans for a type-erased `setup` with each seed, prints the results, and returns the exit status.

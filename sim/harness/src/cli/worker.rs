@@ -10,21 +10,21 @@ pub struct Args {
     /// Makes runs depend on the kernel's randomness
     #[arg(long)]
     leak_entropy: bool,
-    /// The system of the command, for a program that has several command lines
+    /// The system of the command, for a program that has several
     #[arg(long, value_name = "NAME")]
     tests: Option<String>,
     /// The process that started this worker
     #[arg(long, value_name = "PID")]
-    parent: Option<u32>,
+    parent: u32,
     /// A program to execute instead of serving jobs, with its arguments
-    #[arg(last = true, requires = "parent")]
+    #[arg(last = true)]
     program: Vec<OsString>,
 }
 
 /// Serves jobs, or executes the program that the arguments name; see [`worker::dependent_command`].
 pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    if let (Some(parent), [program, arguments @ ..]) = (args.parent, &args.program[..]) {
-        return worker::exec_with_parent_death_signal(parent, program, arguments);
+    if let [program, arguments @ ..] = &args.program[..] {
+        return worker::exec_with_parent_death_signal(args.parent, program, arguments);
     }
     if args.leak_entropy {
         systems.iter().for_each(|system| system.typed.leak_entropy());

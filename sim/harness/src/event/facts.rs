@@ -33,43 +33,12 @@ macro_rules! facts {
 /// Expands to the routine items of `impl System` for a small system.
 ///
 /// Such a system has no plan sections of its own, a single event topic, no client events and no shared state. Its facts
-/// come from [`facts!`](crate::facts), and its steps from [`actions!`](crate::actions) or `sim::cluster::Action`.
-///
-/// `small_system!()` is for a system with a single process, called `node`. For several processes, use this form:
-///
-/// ```ignore
-/// harness::small_system!(processes: ["node-1", "node-2", "node-3"], clients: ["client"]);
-/// ```
-///
-/// Steps can refer to any process, and can cut its connections to clients, but they never stop a client. This form
-/// also defines `COMMAND`, and `swarm`, the scenario that generates random plans.
+/// come from [`facts!`](crate::facts), and its steps from [`actions!`](crate::actions). It has a single process,
+/// called `node`.
 #[macro_export]
 macro_rules! small_system {
     () => {
         type Setup = ();
-        $crate::small_system!(@shared);
-    };
-    (processes: $processes:expr $(, clients: $clients:expr)? $(,)?) => {
-        const COMMAND: &'static str = "";
-
-        type Setup = $crate::system::Named<Self>;
-
-        fn processes() -> &'static [&'static str] {
-            const { &$processes }
-        }
-
-        $(fn clients() -> &'static [&'static str] {
-            const { &$clients }
-        })?
-
-        fn swarm() -> &'static $crate::Scenario<Self> {
-            const { &$crate::Scenario::RANDOM }
-        }
-
-        fn aiming() -> Option<$crate::aiming::Aiming<Self>> {
-            <Action as $crate::plan::Action>::aiming::<Self>()
-        }
-
         $crate::small_system!(@shared);
     };
     (@shared) => {

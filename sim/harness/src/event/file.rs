@@ -11,8 +11,8 @@ use std::{
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use super::{Event, version_1};
-use crate::system::System;
+use super::Event;
+use crate::{migrate, system::System};
 
 pub use events::header::{EventSource, Header, VERSION};
 
@@ -132,7 +132,7 @@ impl<S: System, R: BufRead> Reader<S, R> {
         reader.version = version.reenact_events;
         reader.header = match reader.version {
             VERSION => reader.parse_line()?,
-            1 => reader.parse_version_1_line(version_1::upgrade_header)?,
+            1 => reader.parse_version_1_line(migrate::events::upgrade_header)?,
             found => return Err(FileError::Version { found }),
         };
         Ok(reader)
@@ -188,7 +188,7 @@ impl<S: System, R: BufRead> Reader<S, R> {
             }
         }
         let event: Event<S> = match self.version {
-            1 => self.parse_version_1_line(version_1::upgrade_event::<S>)?,
+            1 => self.parse_version_1_line(migrate::events::upgrade_event::<S>)?,
             _ => self.parse_line()?,
         };
 

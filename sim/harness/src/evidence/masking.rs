@@ -6,16 +6,7 @@ use super::{Assertion, Row, Term};
 use crate::{
     failure::SubjectKind,
     result::{RunResult, Story},
-    run::Outcome,
 };
-
-/// Applies `change` to each string in an outcome that may contain a program's output, for example to mask secrets. The
-/// `history` and `state` fields are left unchanged.
-pub fn change_texts(outcome: &mut Outcome, change: &dyn Fn(&str) -> String) {
-    let mut result = RunResult::from(outcome.clone());
-    result.change_texts(change);
-    *outcome = result.into();
-}
 
 impl RunResult {
     /// Applies `change` to each string that may contain a program's output, for example to mask secrets. The `history`,

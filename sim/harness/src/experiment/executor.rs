@@ -26,7 +26,7 @@ pub(super) struct Workers {
     slots: Vec<Mutex<Option<Worker>>>,
 }
 
-/// Performs one run at a time with a function, for released interfaces whose callers may be unable to start workers.
+/// Performs one run at a time with a function, for callers that may be unable to start workers.
 pub struct InProcess<F>(pub F);
 
 impl Workers {

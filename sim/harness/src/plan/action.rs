@@ -12,10 +12,6 @@ use super::{
     quantity::Nanos,
     vocabulary::Draw,
 };
-use crate::{
-    aiming::Aiming,
-    system::{Named, System},
-};
 
 /// The thing that a step does, such as crashing a node. [`actions!`](crate::actions) implements this trait.
 pub trait Action: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
@@ -27,11 +23,6 @@ pub trait Action: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
 
     /// The roles that the runner of these steps resolves for every system.
     const ROLES: &'static [&'static str] = &[];
-
-    /// Returns the generator that the runner of these steps provides for `small_system!`.
-    fn aiming<S: System<Action = Self, Setup = Named<S>>>() -> Option<Aiming<S>> {
-        None
-    }
 
     /// Calls `change` on every name of a process or a role in the fields, always in the same order.
     fn each_process(&mut self, _change: &mut dyn FnMut(&mut String)) {}
@@ -159,14 +150,13 @@ macro_rules! write_action_field {
 /// ```
 #[macro_export]
 macro_rules! actions {
-    ($(#![$attribute:meta])* $(
+    ($(
         #[doc = $doc:literal]
         $variant:ident $name:literal, $example:literal {
             $(#[doc = $field_doc:literal] $field:ident $key:literal: $type:ty $(= $default:expr)?,)*
         }
     )* $(impl { $($member:item)* })?) => {
         /// The action of a step, with its fields.
-        $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Action {
             $(#[doc = $doc] $variant { $(#[doc = $field_doc] $field: $type,)* },)*

@@ -13,13 +13,13 @@ use super::{
     field::{Context, Fields, Spot},
     kernel,
     knobs::Knobs,
-    old_names,
     recorded::Recorded,
     spaces,
     step::Step,
     vocabulary::Vocabulary,
 };
 use crate::{
+    migrate,
     system::{Setup, System},
     trigger,
 };
@@ -53,7 +53,7 @@ impl<S: System> Plan<S> {
     pub fn parse(text: &str, vocabulary: &Vocabulary) -> Result<Self, PlanError> {
         let normalized = spaces::normalize(text);
         let mut document = parse_toml(text, &normalized)?;
-        old_names::replace::<S>(document.get_mut());
+        migrate::plans::replace::<S>(document.get_mut());
 
         let mut context = Context { text, vocabulary, nodes: Vec::new(), endpoints: Vec::new() };
         let setup = read_setup::<S>(&document, &context)?;

@@ -56,8 +56,7 @@ impl FailureDetails {
 
     /// Appends the `[recorded.failure]` table to plan text that ends with `[recorded]`.
     ///
-    /// Writes nothing if only the rule is known, because the fingerprint already contains it. That is the case for
-    /// systems that return a plain `Outcome`.
+    /// Writes nothing if only the rule is known, because the fingerprint already contains it.
     pub(crate) fn write(&self, out: &mut String) {
         let only_rule = Self { rule: self.rule.clone(), ..Self::default() };
         if *self == only_rule {

@@ -14,7 +14,7 @@ fn is_special_space(c: char) -> bool {
 /// Replaces the Unicode spaces that TOML rejects with ASCII spaces, except inside strings and comments.
 ///
 /// Each byte becomes one space, so byte offsets don't change, and errors still point at the right place.
-pub(super) fn normalize(text: &str) -> Cow<'_, str> {
+pub(crate) fn normalize(text: &str) -> Cow<'_, str> {
     if !text.contains(is_special_space) {
         return Cow::Borrowed(text);
     }

@@ -1,25 +1,21 @@
-//! The runs that a command performs outside its main pool, to generate plans or to explain a failure. The released
-//! interfaces that start them take no options, so their real-time limit comes from the process's arguments.
+//! The runs that a command performs outside its main pool, to generate plans or to explain a failure.
 
-use std::{
-    ops::ControlFlow,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::Duration,
-};
+use std::{ops::ControlFlow, sync::OnceLock, time::Duration};
 
 use super::worker::Job;
 use crate::{RunOptions, System, any::AnySystem, plan::Nanos, pool::Pool, result::RunResult};
 
-/// Whether this process executes a command, and so can start workers. A test that calls the library cannot.
-static CAN_START_WORKERS: AtomicBool = AtomicBool::new(false);
+/// The `--run-timeout` of the command that this process executes. It is unset in a test that calls the library, which
+/// cannot start workers.
+static COMMAND_TIMEOUT: OnceLock<Option<Nanos>> = OnceLock::new();
 
-pub(crate) fn allow_workers() {
-    CAN_START_WORKERS.store(true, Relaxed);
+pub(crate) fn allow_workers(run_timeout: Option<Nanos>) {
+    COMMAND_TIMEOUT.get_or_init(|| run_timeout);
 }
 
 /// Whether a run of this system should use [`in_worker`], because it would differ in this process.
 pub(crate) fn needs_worker(system: &AnySystem) -> bool {
-    system.forks_runs && CAN_START_WORKERS.load(Relaxed)
+    system.forks_runs && COMMAND_TIMEOUT.get().is_some()
 }
 
 /// Runs the text of a plan once, in a new worker.
@@ -49,31 +45,5 @@ pub fn limit<S: System>() -> Duration {
 
 /// Returns this command's `--run-timeout`.
 pub(crate) fn requested_limit() -> Option<Nanos> {
-    requested_timeout(crate::invocation::arguments().map(|argument| argument.to_string_lossy().into_owned()))
-}
-
-/// Returns the value of `--run-timeout` in a command line that clap has accepted.
-fn requested_timeout(arguments: impl Iterator<Item = String>) -> Option<Nanos> {
-    let mut options = arguments.take_while(|argument| argument != "--");
-    let option = options.find(|option| option.split('=').next() == Some("--run-timeout"))?;
-    let value = option.split_once('=').map(|(_, value)| value.to_owned()).or_else(|| options.next())?;
-    value.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn both_spellings_count_unless_they_belong_to_the_tested_command() {
-        for (line, seconds) in [
-            ("reenact run --run-timeout 1h a.toml", Some(3600)),
-            ("reenact test --run-timeout=2m -- make --run-timeout=1h", Some(120)),
-            ("reenact test -- make --run-timeout 1h", None),
-            ("reenact run a.toml", None),
-        ] {
-            let found = requested_timeout(line.split(' ').map(str::to_owned));
-            assert_eq!(found, seconds.map(Nanos::secs), "{line}");
-        }
-    }
+    COMMAND_TIMEOUT.get().copied().flatten()
 }

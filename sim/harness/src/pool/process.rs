@@ -131,15 +131,7 @@ fn worker_command(pool: &Pool) -> std::io::Result<Command> {
         }
         None => invocation::own_command(),
     };
-    command.arg("worker");
-    if pool.other_executable.is_some() {
-        // The workers of earlier releases reject `--parent`, and may need variables to select the system.
-        for name in pool.system.backend.earlier_worker_variables() {
-            command.env(name, "");
-        }
-    } else {
-        command.arg(format!("--tests={}", pool.system.name)).arg(worker::exit_with_parent_option());
-    }
+    command.args(["worker", &format!("--tests={}", pool.system.name), &worker::exit_with_parent_option()]);
     if let Some((name, value)) = pool.extra_env {
         command.env(name, value);
     }

@@ -89,7 +89,7 @@ impl Job {
 pub struct Reply {
     /// The number of the job.
     pub number: u64,
-    /// The result of the run. The JSON key must stay `outcome`, because `compare` starts workers of earlier releases.
+    /// The result of the run. `compare` reads this key from the workers of other builds.
     #[serde(rename = "outcome")]
     pub result: RunResult,
     /// The worker's resident memory after the run, in bytes. The pool replaces a worker that holds too much.
@@ -100,7 +100,7 @@ pub struct Reply {
 
 /// Executes jobs from standard input until it is closed or a run panics. `tests` names the system of the command, and
 /// `parent` the process that started this one.
-pub(crate) fn serve(systems: Systems, tests: Option<&str>, parent: Option<u32>) -> anyhow::Result<u8> {
+pub(crate) fn serve(systems: Systems, tests: Option<&str>, parent: u32) -> anyhow::Result<u8> {
     exit_with_parent(parent);
     set_soft_limit(Resource::As, ADDRESS_SPACE_MAX);
     // Disable core dumps. A night of aborts would fill the disk, and the plan reproduces the failure anyway.
@@ -165,9 +165,7 @@ pub fn is_worker() -> bool {
 /// Starts a thread that exits this process when its parent exits, even in the middle of an endless run.
 ///
 /// `parent` is the PID that the parent passed, because it may die before this process can ask the kernel for that PID.
-/// It is `None` if an earlier release started this worker.
-pub fn exit_with_parent(parent: Option<u32>) {
-    let parent = parent.unwrap_or_else(parent_id);
+pub fn exit_with_parent(parent: u32) {
     std::thread::spawn(move || {
         while parent_id() == parent {
             std::thread::sleep(PARENT_CHECK_INTERVAL);

@@ -33,8 +33,7 @@ pub struct Asked {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Coverage {
-    /// How often the run passed each coverage mark and each failpoint, whether or not the failpoint was enabled. In an
-    /// `Outcome`, this map also holds the rows of the run's evidence.
+    /// How often the run passed each coverage mark and each failpoint, whether or not the failpoint was enabled.
     pub points_reached: BTreeMap<String, u64>,
     /// How often each failpoint fired.
     pub points_fired: BTreeMap<String, u64>,

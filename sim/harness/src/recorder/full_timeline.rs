@@ -13,19 +13,10 @@ use super::{
 use crate::{
     event::{Body, Event, Header, SimulatorEvent, is_client, readable},
     plan::{Action, FactSpec, Plan, When, step::describe_step},
-    run::RunOptions,
+    run::{RunOptions, TimelineDetail},
     system::System,
     trigger,
 };
-
-/// The special value of [`RunOptions::log`] that requests the full timeline instead of process logs. A log filter is
-/// used for this, because adding a field to `RunOptions` would break the public API. No process writes logs under the
-/// name `timeline`.
-pub(crate) const TIMELINE_LOG_FILTER: &str = "timeline=info";
-
-/// The special value of [`RunOptions::log`] that requests the full timeline, extended by every kind of event that
-/// processes report only rarely in the run.
-pub(crate) const VERBOSE_TIMELINE_LOG_FILTER: &str = "timeline=debug";
 
 /// The verbose timeline also shows the kinds of process events that timelines normally omit, but only those that occur
 /// at most this often after the plan's steps begin.
@@ -75,9 +66,8 @@ impl FullTimeline {
         options: &RunOptions,
         fact_specs: Arc<[FactSpec]>,
     ) -> Option<Self> {
-        let log_filter = options.log.as_deref();
-        let is_verbose = log_filter == Some(VERBOSE_TIMELINE_LOG_FILTER);
-        let was_requested = is_verbose || log_filter == Some(TIMELINE_LOG_FILTER);
+        let is_verbose = options.timeline == Some(TimelineDetail::RareFacts);
+        let was_requested = options.timeline.is_some();
         let is_needed_for_report = options.report && S::NEEDS_SYSTEM_FILE;
         if !was_requested && !is_needed_for_report {
             return None;

@@ -10,7 +10,7 @@ use crate::{
 
 /// The result of a control run (a failing plan without its faults), which shows whether the faults caused the failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Blame {
+pub struct Blame {
     /// How the verdict of the run without faults compares with the original failure.
     result: Without,
     /// The fingerprint of the run without faults, or `None` if that run passed.

@@ -36,9 +36,6 @@ pub struct RunHistory {
     pub messages_left_out: u64,
 }
 
-/// The former name of [`RunHistory`], for programs that were written against earlier releases.
-pub type History = RunHistory;
-
 /// A process or a client, which has its own lane in the report's diagram.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lane {

@@ -11,13 +11,7 @@ use super::{
     history::{Kind, Moment, RunHistory},
     sentence::Sentence,
 };
-use crate::{
-    any::AnyPlan,
-    plan::{Nanos, Plan},
-    result::RunResult,
-    run::Outcome,
-    system::System,
-};
+use crate::{any::AnyPlan, plan::Nanos, result::RunResult};
 
 /// The style sheet that all of Reenact's HTML pages embed.
 const STYLE_SHEET: &str = include_str!("page.css");
@@ -34,11 +28,11 @@ const CONTENT_SECURITY_POLICY: &str =
 const LAST_EVENTS_SHOWN: usize = 10;
 
 /// The inputs for the HTML report of one run.
-pub struct Page<'a, S: System> {
+pub struct Page<'a> {
     /// The plan that was run.
-    pub plan: &'a Plan<S>,
-    /// The outcome of the plan's run.
-    pub outcome: &'a Outcome,
+    pub plan: &'a AnyPlan,
+    /// The outcome of its run.
+    pub result: &'a RunResult,
     /// The events and messages for the diagram.
     pub history: &'a RunHistory,
     /// The version of Reenact that ran the plan.
@@ -46,25 +40,6 @@ pub struct Page<'a, S: System> {
     /// The shell commands that repeat the run, one per line.
     pub commands: &'a str,
     /// The results of similar runs, for comparison.
-    pub others: &'a Others,
-}
-
-impl<S: System> Page<'_, S> {
-    /// Renders the report as a complete HTML document.
-    pub fn html(&self) -> String {
-        let Self { plan, outcome, history, build, commands, others } = *self;
-        let plan = &AnyPlan::from_typed(plan);
-        AnyPage { plan, result: &outcome.clone().into(), history, build, commands, others, blame: None }.html()
-    }
-}
-
-/// The inputs for the HTML report of one run, with the system's types erased. See [`Page`] for the shared fields.
-pub(crate) struct AnyPage<'a> {
-    pub plan: &'a AnyPlan,
-    pub result: &'a RunResult,
-    pub history: &'a RunHistory,
-    pub build: &'a str,
-    pub commands: &'a str,
     pub others: &'a Others,
     /// The result of the control run (the same plan without faults), if there was one.
     pub blame: Option<&'a Blame>,
@@ -171,7 +146,7 @@ pub fn document(title: &str, body: &Markup) -> Markup {
     }
 }
 
-impl AnyPage<'_> {
+impl Page<'_> {
     /// Renders the report as a complete HTML document.
     pub fn html(&self) -> String {
         let verdict = &self.result.verdict;

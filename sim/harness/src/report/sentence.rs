@@ -2,15 +2,7 @@
 
 use std::fmt;
 
-use crate::{
-    any::AnySystem,
-    check,
-    plan::Nanos,
-    result::RunResult,
-    run::{Outcome, RunStats},
-    system::System,
-    verdict::Verdict,
-};
+use crate::{any::AnySystem, plan::Nanos, result::RunResult, run::RunStats, verdict::Verdict};
 
 /// The maximum number of semicolon-separated parts of a failure's detail that its summary shows. Some details list
 /// hundreds of regions.
@@ -31,21 +23,6 @@ impl fmt::Display for Sentence {
             None => f.write_str(&self.happened),
         }
     }
-}
-
-/// Summarizes the outcome of a run: the property that was expected, and what happened instead. As in plans, the time is
-/// measured from when the steps began.
-pub fn sentence<S: System>(outcome: &Outcome) -> String {
-    let verdict = &outcome.verdict;
-    let at = failure_time(verdict, &outcome.stats);
-    sentence_of::<S>(&verdict.check, &verdict.fingerprint, &verdict.detail, Some(at))
-}
-
-/// Summarizes a failure from the fields of its verdict: the property that was expected, and what happened instead. `at`
-/// is the time of the failure, if it is known.
-pub fn sentence_of<S: System>(check: &str, fingerprint: &str, detail: &str, at: Option<Nanos>) -> String {
-    let property = check::spec::<S>(check).ok().map(|spec| spec.property);
-    Sentence::new(property, check, fingerprint, detail, at).to_string()
 }
 
 impl AnySystem {

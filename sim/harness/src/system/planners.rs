@@ -4,15 +4,23 @@
 //! places to inject faults, so it can also fail.
 
 use super::System;
-use crate::{GenerateOptions, Plan};
+use crate::{GenerateOptions, Plan, evidence::Row};
 
 /// Generates the plan for a scenario name and a seed. The scenario is the one for random plans, or one of
-/// [`Setup::scenarios`](super::Setup::scenarios).
-pub type Planner<S> = Box<dyn Fn(&str, u64, &GenerateOptions) -> Plan<S> + Send + Sync>;
+/// [`Setup::scenarios`](super::Setup::scenarios). Each plan comes with rows of evidence, such as the crash points that
+/// it aims at.
+pub type Planner<S> =
+    Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<(Plan<S>, Vec<Row>), Box<Unplanned<S>>> + Send + Sync>;
 
-/// A [`Planner`] that may fail.
-pub type FalliblePlanner<S> =
-    Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<Plan<S>, Box<Unplanned<S>>> + Send + Sync>;
+/// The purpose for which a planner generates plans.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlansFor {
+    /// To find failures.
+    Failures,
+    /// To compare costs with `compare`. The plans must cause the same faults and the same load with another setup or
+    /// build.
+    Costs,
+}
 
 /// The error when no plan can be generated for a seed, because a recording run (a run that finds places to inject
 /// faults) failed.

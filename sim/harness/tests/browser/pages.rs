@@ -4,11 +4,12 @@ use std::{path::Path, process::Command};
 
 use harness::{
     Outcome, RunOptions, System as _,
+    any::AnyPlan,
     counter::{Counter, plan},
     report::{
-        Page, RunHistory,
+        RunHistory,
         history::{Kind, Moment},
-        page::Others,
+        page::{Others, Page},
     },
 };
 use serde_json::{Value, json};
@@ -132,8 +133,15 @@ fn text_of_the_run_is_never_part_of_the_page() {
     history.things = vec![harness::report::history::Thing { lane: 0, name: hostile.to_owned() }];
     history.moments = vec![moment];
     let others = Others::default();
-    let page =
-        Page { plan: &plan, outcome: &outcome, history: &history, build: hostile, commands: hostile, others: &others };
+    let page = Page {
+        plan: &AnyPlan::from_typed(&plan),
+        result: &outcome,
+        history: &history,
+        build: hostile,
+        commands: hostile,
+        others: &others,
+        blame: None,
+    };
     let folder = folder();
     write(folder.path(), "page.html", &page.html());
     let seen = browse(

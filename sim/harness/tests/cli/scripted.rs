@@ -7,11 +7,12 @@ use std::{fs::OpenOptions, io::Write, path::Path, process::ExitCode};
 
 use harness::{
     GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
+    any::{AnyPlan, AnyPlanner, AnySystem, Backend},
     check::CheckSpec,
-    cli::input::Refused,
-    obligations::{self, Evidence},
+    error::Refused,
+    evidence::{Row, Term},
     plan::{Fields, Nanos, PlanError, Step, When, field},
-    system::{FalliblePlanner, Setup, Unplanned},
+    system::{PlansFor, Setup, Unplanned},
     verdict::{Class, Verdict},
 };
 use rustix::process::{Signal, getpid, getppid, kill_process};
@@ -146,21 +147,21 @@ impl System for Scripted {
             std::thread::sleep(millis(count).duration());
         }
         let verdict = if is_due("passes") { Verdict::pass(1, 1, 1) } else { verdict(plan) };
-        let mut outcome = Outcome { verdict, ..Outcome::harness("", "") };
+        let mut outcome = Outcome::from_verdict(verdict);
         if is_due("sigint-after-verdict") {
-            harness::pool::provisional::send(&outcome.into());
+            harness::pool::provisional::send(&outcome);
             interrupt_command(Signal::INT);
         }
         outcome.history = options.report.then(Box::default);
         outcome.stats.began_ns = u64::from(!has("bad-setup"));
-        let evidence = [
-            ("met", Evidence::Met),
-            ("against", Evidence::Against("it matches nothing".to_owned())),
-            ("lacking", Evidence::Lacking("no run drew it".to_owned())),
+        let pattern = || Term::of_words("the pattern `<b>`");
+        let rows = [
+            ("met", Row::Met(pattern())),
+            ("against", Row::Against(pattern(), Term::of_words("it matches nothing"))),
+            ("lacking", Row::Lacking(pattern(), Term::of_words("no run drew it"))),
         ];
-        if let Some((_, evidence)) = evidence.iter().find(|(word, _)| has(word)) {
-            let marks = obligations::marks("the pattern `<b>`", evidence);
-            outcome.stats.coverage.points_reached.extend(marks.chain(obligations::marks("a role", &Evidence::Met)));
+        if let Some((_, row)) = rows.into_iter().find(|(word, _)| has(word)) {
+            outcome.evidence.extend([(row, 1), (Row::Met(Term::of_words("a role")), 1)]);
         }
         outcome
     }
@@ -173,13 +174,29 @@ impl System for Scripted {
         &[]
     }
 
-    fn read_setup(name: &Path) -> Option<Result<Script, Refused>> {
-        Some(Ok(Script(std::fs::read_to_string(name).ok()?)))
+    fn backend() -> Option<&'static dyn Backend> {
+        Some(&Self)
     }
 
-    fn fallible_planner(script: &Script) -> Option<FalliblePlanner<Self>> {
-        let script = script.clone();
-        Some(Box::new(move |scenario, seed, _: &GenerateOptions| {
+    fn explain(plan: &Plan<Self>) -> Vec<String> {
+        if plan.setup.has("sigint-in-explanation", plan.seed) {
+            kill_process(getpid(), Signal::INT).expect("a process can signal itself");
+            while !harness::pool::interrupt::happened() {
+                std::thread::yield_now();
+            }
+        }
+        vec!["the smallest loss".to_owned()]
+    }
+}
+
+impl Backend for Scripted {
+    fn read_system_file(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
+        Some(Ok(AnyPlan::from_setup::<Self>(system, Script(std::fs::read_to_string(name).ok()?))))
+    }
+
+    fn planner(&self, setup: &AnyPlan, _: PlansFor) -> Option<AnyPlanner> {
+        let script = setup.setup::<Self>().clone();
+        Some(setup.erase_planner::<Self>(Box::new(move |scenario, seed, _: &GenerateOptions| {
             if script.has("bad-survey", seed) {
                 let survey = Plan::new(scenario, SURVEY, script.clone());
                 return Err(Box::new(Unplanned::new(survey, "the survey ran out of time")));
@@ -187,25 +204,15 @@ impl System for Scripted {
             let crash = |ms| Step { when: When::At(Nanos::ZERO), action: Action::Crash { down: millis(ms) } };
             let count = if script.has("long-plans", seed) { LONG_PLAN_STEPS } else { 1 };
             let steps = if script.has("no-faults", seed) { Vec::new() } else { (0..count).map(crash).collect() };
-            Ok(Plan { steps, ..Plan::new(scenario, seed, script.clone()) })
-        }))
+            Ok((Plan { steps, ..Plan::new(scenario, seed, script.clone()) }, Vec::new()))
+        })))
     }
 
-    fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
-        Some(Plan { steps: Vec::new(), ..plan.clone() })
+    fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
+        Some(plan.erase_plan(Plan::<Self> { steps: Vec::new(), ..plan.typed() }))
     }
 
-    fn advice_without_faults(_: &Script, verdict: &Verdict) -> Option<String> {
+    fn advice_without_faults(&self, _: &AnyPlan, verdict: &Verdict) -> Option<String> {
         Some(format!("look at `{}`", verdict.check))
-    }
-
-    fn explain(plan: &Plan<Self>) -> Vec<String> {
-        if plan.setup.has("sigint-in-explanation", plan.seed) {
-            kill_process(getpid(), Signal::INT).expect("a process can signal itself");
-            while !harness::cli::interrupt::happened() {
-                std::thread::yield_now();
-            }
-        }
-        vec!["the smallest loss".to_owned()]
     }
 }

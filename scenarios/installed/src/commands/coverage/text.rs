@@ -6,7 +6,7 @@ use std::{
     fmt::Write as _,
 };
 
-use harness::cli::output::{counted, text::inline};
+use harness::text::{counted, inline};
 
 use super::totals::{Package, Program, QualifiedName, Report};
 

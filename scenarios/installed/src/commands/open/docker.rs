@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use harness::cli::called::word;
+use harness::called::word;
 use images::Store;
 
 use crate::spec::{SystemFile, container::MountSource};

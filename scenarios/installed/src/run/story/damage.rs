@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use harness::{
     Body,
-    recorder::Record,
+    recorder::RecordedRun,
     result::cause::{Cause, FileDamage},
     text::counted,
 };
@@ -76,9 +76,9 @@ struct Clues {
 
 /// Adds to `record` the files that the likeliest faults damaged, the new warnings, the disk model and the choices. It
 /// does nothing unless the run failed and produces a report. Call it after the item's story has ranked its suspects.
-pub fn add(core: &Core<'_>, mask: &Mask, record: &mut Record) {
+pub fn add(core: &Core<'_>, mask: &Mask, record: &mut RecordedRun) {
     let Some(story) = &mut record.story else { return };
-    let Some(violation) = &record.run.violation else { return };
+    let Some(violation) = &record.violation else { return };
     let Some(failure) = record.failures.first() else { return };
     let failed_node = violation.violation.node.map(usize::from);
     let item = Item::from_failure(core, failure, &violation.violation);

@@ -24,12 +24,10 @@ use crate::{
         shard::Shard,
     },
     cli::output::{self, brief, coverage, progress, terminal},
-    evidence::{Row, released},
     exit, known,
     obligations::Obligation,
     pool::FinishedJob,
     report::blame,
-    run::Outcome,
     text::{continued, counted, guarded, inline},
     verdict::Class,
 };
@@ -174,7 +172,6 @@ impl Reporter {
             self.print_json(&json!({
                 "event": "not-kept",
                 "seed": plan.seed.to_string(),
-                "outcome": Outcome::from(done.result.clone()),
                 "failures": done.result.failures,
                 "plan": plan.to_string(),
             }));
@@ -298,15 +295,10 @@ impl FinalReport<'_> {
     /// Builds the `report` event, which is the last line of `fuzz --json`.
     fn to_json(&self, shard: Shard) -> serde_json::Value {
         let totals = self.totals;
-        // As in earlier releases, `points_reached` also counts what the runs did and checked. The rows that belong to
-        // the fields `obligations` and `explored` are left out.
-        let is_listed = |row: &Row| !matches!(row, Row::Met(_) | Row::Lacking(..) | Row::Against(..) | Row::Aim(_));
-        let mut points_reached = totals.points_reached.clone();
-        points_reached.extend(released::legacy_counts(self.overview.system, &totals.evidence, is_listed));
         json!({
             "event": "report",
             "shard": shard.to_string(),
-            "coverage": coverage::as_json(&Totals { points_reached, ..totals.clone() }, self.gaps),
+            "coverage": coverage::as_json(totals, self.gaps),
             "failures": self.overview.failures.iter().map(ClassifiedFailure::as_json).collect::<Vec<_>>(),
             "known_not_met": known::unused_entries(self.known, &totals.known),
             "rarer_facts": self.rarer_facts.iter().map(|(fact, _)| fact).collect::<Vec<_>>(),

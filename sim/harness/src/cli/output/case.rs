@@ -6,10 +6,7 @@ use crate::{
         exit_status::{Assessment, CAMPAIGN_SUITE, InconclusiveReason},
         failure_text,
     },
-    plan::Plan,
     result::RunResult,
-    run::Outcome,
-    system::System,
     text::inline,
     verdict::Class,
 };
@@ -55,11 +52,6 @@ impl Case {
     }
 
     /// Creates the case for a run, with its verdict class but without a failure report.
-    pub fn quiet<S: System>(plan: &Plan<S>, outcome: &Outcome) -> Self {
-        Self::for_run(&AnyPlan::from_typed(plan), &outcome.clone().into())
-    }
-
-    /// Creates the case for a run of a type-erased plan, with its verdict class but without a failure report.
     pub(crate) fn for_run(plan: &AnyPlan, result: &RunResult) -> Self {
         let mut name = if plan.is_recording { plan.title() } else { format!("seed {}", plan.seed) };
         if let Some(incident) = &plan.history {
@@ -72,12 +64,7 @@ impl Case {
         Self { simulated_ns, ..Self::new(plan.summary_row_name(), name, result.verdict.class) }
     }
 
-    /// Creates the case for a failed run, with its full report. `commands` are the command lines that reproduce it.
-    pub fn failed<S: System>(plan: &Plan<S>, outcome: &Outcome, stderr: &str, commands: String) -> Self {
-        Self::for_failed_run(&AnyPlan::from_typed(plan), &outcome.clone().into(), stderr, commands)
-    }
-
-    /// Creates the case for a failed run of a type-erased plan, with its full report. `commands` are the command lines
+    /// Creates the case for a failed run, with its full report. `commands` are the command lines
     /// that reproduce it.
     pub(crate) fn for_failed_run(plan: &AnyPlan, result: &RunResult, stderr: &str, commands: String) -> Self {
         let verdict = &result.verdict;

@@ -93,7 +93,7 @@ pub(crate) fn class_counts(totals: &Totals) -> String {
     let names = Class::ALL.iter().map(|class| class.as_str()).chain([KNOWN, LACKING]);
     let describe = |name: &str, runs: u64| match Class::ALL.iter().find(|class| class.as_str() == name) {
         Some(Class::Harness) => format!("{runs} without a verdict"),
-        Some(class) if class.is_violation() => super::counted(runs, &format!("{name} failure")),
+        Some(class) if class.is_violation() => crate::text::counted(runs, &format!("{name} failure")),
         _ => format!("{runs} {name}"),
     };
     let counts = names.filter_map(|name| Some(describe(name, *totals.classes.get(name)?)));

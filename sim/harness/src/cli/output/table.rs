@@ -63,7 +63,7 @@ pub fn tally(tally: &Tally, is_verbose: bool) -> String {
 
     text.push_str(&format!(
         "\n{}: {}\n",
-        super::counted(total.runs, "run"),
+        crate::text::counted(total.runs, "run"),
         super::coverage::class_counts(&tally.totals)
     ));
     text

@@ -8,9 +8,8 @@ use crate::{
     experiment::{Experiment, Variant},
     plan::Nanos,
     pool::Pool,
-    recorder::full_timeline::{TIMELINE_LOG_FILTER, VERBOSE_TIMELINE_LOG_FILTER},
     result::RunResult,
-    run::RunOptions,
+    run::{RunOptions, TimelineDetail},
     text::inline,
 };
 
@@ -33,8 +32,9 @@ pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
 /// Reruns the plan to record its whole timeline for `--timeline`, and returns the lines that pass `filter`. If
 /// `regions` (ids of the store's key ranges) are given, the events that processes report must also concern one of them.
 pub(super) fn timeline(pool: Pool, plan: &AnyPlan, filter: &LogFilter, regions: &[u64]) -> anyhow::Result<String> {
-    let log = Some(if regions.is_empty() { TIMELINE_LOG_FILTER } else { VERBOSE_TIMELINE_LOG_FILTER }.to_owned());
-    let rerun = Experiment::new(&pool).one(Variant::with_options(plan, RunOptions { log, ..RunOptions::default() }))?;
+    let timeline = Some(if regions.is_empty() { TimelineDetail::MainFacts } else { TimelineDetail::RareFacts });
+    let rerun =
+        Experiment::new(&pool).one(Variant::with_options(plan, RunOptions { timeline, ..RunOptions::default() }))?;
     let mut lines = rerun.map(|rerun| rerun.done.result.timeline).unwrap_or_default();
 
     let mut text = "  timeline:\n".to_owned();

@@ -18,13 +18,11 @@ use crate::{
         output::{self, brief, case::Case, table, terminal},
         test::TestConclusion,
     },
-    evidence::{Evidence, Row, released},
+    evidence::Row,
     exit, known,
     obligations::ObligationState,
     pool::interrupt,
     report::{blame, cause},
-    result::RunResult,
-    run::Outcome,
     text::{self, counted},
     verdict::Class,
 };
@@ -375,21 +373,18 @@ const JSON_STATE_BYTES_MAX: u64 = 512 << 20;
 /// faults, and the paths of its saved files. If saving failed, `not-kept` holds the text of the plan.
 fn failed_run_as_json(run @ FailedRun { plan, done, files, .. }: &FailedRun) -> serde_json::Value {
     let files = files.as_ref().ok();
-    // For compatibility, the field `outcome` lists what the run did and checked as sentences among the failpoint
-    // counts.
-    let mut outcome = Outcome::from(RunResult { evidence: Evidence::default(), ..done.result.clone() });
-    outcome.stats.coverage.points_reached.extend(released::legacy_counts(plan.system, &done.result.evidence, |_| true));
+    let mut state = done.result.state.clone();
     if let Some(file) = done.state_file.as_ref().and_then(|state| state.open().ok())
         && file.metadata().is_ok_and(|metadata| metadata.len() <= JSON_STATE_BYTES_MAX)
     {
-        outcome.state = std::io::read_to_string(file).ok();
+        state = std::io::read_to_string(file).ok();
     }
 
     let mut object = output::json::run(plan, &done.result);
     object["history"] = json!(plan.history);
     object["defects"] = json!(plan.defects);
     object["armed"] = json!(done.result.is_armed());
-    object["outcome"] = json!(outcome);
+    object["outcome"] = json!({ "state": state });
     object["without_faults"] = json!(done.blame);
     object["unconfirmed"] = json!(done.is_unconfirmed || (done.is_second_run_skipped && !run.is_known()));
     object["plan"] = json!(files.map(|files| &files.plan));

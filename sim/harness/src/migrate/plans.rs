@@ -10,9 +10,9 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::{Action as _, Plan, error::Place, spaces};
 use crate::{
-    renamed::{NameKind, Renamed},
+    migrate::{NameKind, Renamed},
+    plan::{Action as _, Place, Plan, spaces},
     system::{Setup, System},
 };
 
@@ -58,7 +58,7 @@ fn all_renamed<S: System>() -> impl Iterator<Item = &'static Renamed> {
 
 /// Replaces all outdated names and step aliases in a plan's TOML tree. Returns each outdated name that it found, with
 /// its byte offset in the text.
-pub(super) fn replace<S: System>(plan: &mut DeTable<'_>) -> Vec<(usize, &'static Renamed)> {
+pub(crate) fn replace<S: System>(plan: &mut DeTable<'_>) -> Vec<(usize, &'static Renamed)> {
     let mut found = Vec::new();
     for renamed in RENAMED_KEYS {
         // Leave the old key alone if the plan also has the new one, or if the system uses the old name itself.

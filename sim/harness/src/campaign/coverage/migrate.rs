@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn totals_from_earlier_releases_keep_their_evidence() {
         let checked = Row::Checked("log".to_owned());
-        let counts = serde_json::json!({ "a-failpoint": 1, "judged by log": 2, checked.key(): 3 });
+        let counts = serde_json::json!({ "a-failpoint": 1, "judged by log": 2, r#"evidence {"checked":"log"}"#: 3 });
         let totals: Totals = serde_json::from_value(serde_json::json!({ "points_reached": counts })).expect("totals");
         assert_eq!(totals.evidence.count(&checked), 5);
         assert_eq!(totals.points_reached.keys().collect::<Vec<_>>(), ["a-failpoint"]);

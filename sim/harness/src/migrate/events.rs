@@ -13,11 +13,10 @@
 
 use serde_json::{Map, Value};
 
-use super::file::VERSION;
-use crate::{renamed::NameKind, system::System};
+use crate::{event::file::VERSION, migrate::NameKind, system::System};
 
 /// Converts the JSON of a version 1 header to the current version.
-pub(super) fn upgrade_header(header: &mut Value) {
+pub(crate) fn upgrade_header(header: &mut Value) {
     let Value::Object(header) = header else { return };
     header.insert("reenact_events".to_owned(), VERSION.into());
     rename_key(header, "witnesses", "sources");
@@ -31,7 +30,7 @@ pub(super) fn upgrade_header(header: &mut Value) {
 }
 
 /// Converts the JSON of a version 1 event to the current version. An event that is already current stays unchanged.
-pub(super) fn upgrade_event<S: System>(event: &mut Value) {
+pub(crate) fn upgrade_event<S: System>(event: &mut Value) {
     let Some(Value::Object(body)) = event.get_mut("body") else { return };
     rename_key(body, "room", "simulator");
 
