@@ -11,7 +11,7 @@
 
 use sorted_vector_map::SortedVectorSet;
 
-use crate::plan::{Action, Cluster, Nanos, Node, NodeChange, Plan, action::Blocker, knobs};
+use crate::plan::{Action, Cluster, General, Nanos, Node, NodeChange, Plan, action::Blocker, knobs};
 
 /// The stores that steps take away for good, and their replacements.
 #[derive(Clone, Debug, Default)]
@@ -184,11 +184,15 @@ fn recovery_blockers(plan: &Plan) -> [usize; Blocker::COUNT] {
                 active[Blocker::Stop as usize] = down.len();
                 most = std::array::from_fn(|kind| active[kind].max(most[kind]));
             }
-            Action::Heal {} => active.fill(0),
-            Action::Lift { .. } => (active[Blocker::Filter as usize], active[Blocker::HeldTask as usize]) = (0, 0),
-            Action::Resume { .. } => active[Blocker::Pause as usize] = 0,
-            Action::Stop { node } | Action::Crash { node, .. } => drop(down.insert(node.clone())),
-            Action::Restart { node, .. } | Action::Wipe { node } | Action::Lose { node } => drop(down.remove(node)),
+            Action::General(General::Heal {}) => active.fill(0),
+            Action::General(General::Lift { .. }) => {
+                (active[Blocker::Filter as usize], active[Blocker::HeldTask as usize]) = (0, 0)
+            }
+            Action::General(General::Resume { .. }) => active[Blocker::Pause as usize] = 0,
+            Action::General(General::Stop { node } | General::Crash { node, .. }) => _ = down.insert(node.clone()),
+            Action::Restart { node, .. } | Action::General(General::Wipe { node } | General::Lose { node }) => {
+                _ = down.remove(node)
+            }
             _ => action.blocker().into_iter().for_each(|kind| active[kind as usize] += 1),
         }
     }

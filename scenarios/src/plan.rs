@@ -15,8 +15,12 @@ pub use harness::plan::{
 pub use self::{
     action::{Action, Actor, Effect, NodeChange},
     builder::PlanBuilder,
-    name::{DiskFault, FilterAction, Keep, Key, Keys, MessageKind, ReadKind, Release, Task},
+    name::{Key, Keys, MessageKind, ReadKind, Task},
     setup::{Cluster, DEFAULT_CONVERGE_WITHIN, Mix, Setup, Workload},
+};
+pub use crate::sim_env::{
+    CrashKeep,
+    runner::{Action as General, DiskFault, FilterAction, Release},
 };
 
 /// A plan of the store.

@@ -24,9 +24,9 @@ use crate::{
     cluster_state::ClusterState,
     event::{ClientEvent, Topic},
     forks, pattern,
-    plan::{Action, Plan, Setup, Workload, knobs, setup::WORKLOAD_KEYS},
-    program, run, sim_env,
-    sim_env::ContentHash,
+    plan::{Action, Cluster, Plan, Setup, Workload, knobs, setup::WORKLOAD_KEYS},
+    program, run,
+    sim_env::{self, ContentHash},
     site, subjects, swarm,
 };
 
@@ -132,6 +132,10 @@ impl System for Store {
             &catalog::UPGRADE_ROLLBACK,
         ];
         ALL
+    }
+
+    fn example_nodes() -> Vec<String> {
+        (1..=3).map(|number| Cluster::store(number).to_string()).collect()
     }
 
     fn swarm() -> &'static Scenario<Self> {

@@ -27,6 +27,7 @@ mod state;
 
 pub use self::{
     action::{Action, DiskFault, FilterAction, MessageKind, Operation, Release},
+    faults::STALL,
     hooks::{Hooks, Lasting},
     machine::{Incarnation, Machine},
     nemesis::Nemesis,

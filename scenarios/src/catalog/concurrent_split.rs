@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     plan::{
-        Action, Cluster, Key, Nanos, On,
+        Action, Cluster, General, Key, Nanos, On,
         builder::{failpoint, partition, restart},
         knobs,
     },
@@ -132,7 +132,7 @@ fn recipe(history: &str) -> Recipe {
         "tikv-10595" => Recipe::repeated(TWO_VOTERS, 4, 2_500, |focus, stream| {
             elections::unfinished_change(focus, Some(false), stream)
         }),
-        "tikv-15296" => Recipe::once(RESTORES, 2_000, |_, _| Some(Action::Restore {}.into())),
+        "tikv-15296" => Recipe::once(RESTORES, 2_000, |_, _| Some(Action::from(General::Restore {}).into())),
         // The lease is twice as long as the election timeout.
         "tikv-9728" => Recipe::repeated(OLD_ANSWERS, 3, 3_000, elections::old_answers).with(|plan| {
             plan.knobs.set(knobs::RAFT_LEASE, Nanos(20 * plan.knobs.get(knobs::RAFT_TICK).0));
@@ -179,15 +179,15 @@ fn forgotten_vote(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
     let apart_ms = stream.range(400..=600);
     let bounce = |node, stream: &mut Stream| {
         let down = Nanos::millis(stream.range(5..=100));
-        Action::Bounce { node, keep: keep(stream), down }
+        General::PowerLoss { node, keep: keep(stream), down }.into()
     };
     let apart = vec![
-        (Nanos::millis(apart_ms), Action::Isolate { node: other.clone(), lasting: None }),
+        (Nanos::millis(apart_ms), General::Isolate { node: other.clone(), lasting: None }.into()),
         (Nanos::millis(apart_ms + 50), bounce(first.clone(), stream)),
     ];
     let elected = vec![
-        (Nanos::ZERO, Action::Heal {}),
-        (Nanos::ZERO, Action::Isolate { node: first.clone(), lasting: Some(Nanos::secs(7)) }),
+        (Nanos::ZERO, General::Heal {}.into()),
+        (Nanos::ZERO, General::Isolate { node: first.clone(), lasting: Some(Nanos::secs(7)) }.into()),
         (Nanos::ZERO, bounce(newcomer.clone(), stream)),
     ];
     let on = |fact, node| On::new(fact, Nanos::secs(8)).by(node);

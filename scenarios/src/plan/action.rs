@@ -5,39 +5,15 @@
 mod effect;
 mod general;
 
-use harness::plan::{Endpoint, Nanos, Node, Nodes, PointAction, Ratio, Sides, SignedNanos, Site};
+use harness::plan::{Nanos, Node, Nodes};
 
 pub(crate) use self::effect::Blocker;
 pub use self::effect::{Actor, Effect, NodeChange};
-use super::name::{DiskFault, FilterAction, Keep, Key, Keys, MessageKind, ReadKind, Release, Task};
+use super::{FilterAction, General, Key, Keys, MessageKind, ReadKind, Release};
 
 harness::actions! {
-    /// A process loses power. Its disk keeps all synced data and some of the rest.
-    Crash "crash", r#"{ at = "1s", do = "crash", node = "store-2", keep = "prefix" }"# {
-        /// The process that loses power.
-        node "node": Node,
-        /// Which unsynced data the disk keeps.
-        keep "keep": Keep = Keep::Seeded,
-    }
-
-    /// All stores lose power and are restored, as if from snapshots of their volumes.
-    Restore "restore", r#"{ at = "3s", do = "restore" }"# {}
-
-    /// A process loses power and starts again.
-    Bounce "power-loss", r#"{ at = "1s", do = "power-loss", node = "store-2", down = "500ms" }"# {
-        /// The process that loses power.
-        node "node": Node,
-        /// Which unsynced data the disk keeps.
-        keep "keep": Keep = Keep::Seeded,
-        /// How long the process stays down.
-        down "down": Nanos = Nanos::ZERO,
-    }
-
-    /// A process shuts down in good order and stays down.
-    Stop "stop", r#"{ at = "1s", do = "stop", node = "store-2" }"# {
-        /// The process that shuts down.
-        node "node": Node,
-    }
+    // `restart`, `upgrade` and `filter` have fields of the store's own, and the store has no `admin` operations.
+    wraps General, without ["restart", "upgrade", "filter", "admin"];
 
     /// A process starts. If it is running, it is killed first.
     Restart "restart", r#"{ at = "2s", do = "restart", node = "store-2", release = "8.1.0" }"# {
@@ -49,7 +25,7 @@ harness::actions! {
         prepared "prepared": bool = true,
     }
 
-    /// Stores shut down in good order and start again as another release.
+    /// Stores shut down cleanly and start again as another release.
     Upgrade "upgrade", r#"{ at = "2s", do = "upgrade", release = "8.1.2-pre", every = "500ms" }"# {
         /// The new release. It may be an earlier one.
         release "release": Release,
@@ -57,88 +33,6 @@ harness::actions! {
         every "every": Option<Nanos> = None,
         /// How many stores change, in the order of their numbers. Without it, all do.
         stores "stores": Option<u64> = None,
-    }
-
-    /// A store loses its disk and starts again as a new store with new ids.
-    Wipe "wipe", r#"{ at = "2s", do = "wipe", node = "store-3" }"# {
-        /// The store that loses its disk.
-        node "node": Node,
-    }
-
-    /// A store is lost with its disk. It never starts again, not even after all faults end.
-    Lose "lose", r#"{ at = "2s", do = "lose", node = "store-3" }"# {
-        /// The store that is lost.
-        node "node": Node,
-    }
-
-    /// A process is suspended. Its clocks continue.
-    Pause "pause", r#"{ at = "1s", do = "pause", node = "store-1", for = "3s" }"# {
-        /// The process that is suspended.
-        node "node": Node,
-        /// How long it is suspended. Without it, until `resume` or until all faults end.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// A suspended process continues.
-    Resume "resume", r#"{ at = "4s", do = "resume", node = "store-1" }"# {
-        /// The process that continues.
-        node "node": Node,
-    }
-
-    /// No message passes between groups of processes.
-    Partition "partition", r#"{ at = "4s", do = "partition", sides = [["store-1"], ["store-2", "store-3"]], for = "2s" }"# {
-        /// The groups. A process that is in none of them reaches all others.
-        sides "sides": Sides,
-        /// With `false`, only messages from an earlier group to a later one are lost.
-        symmetric "symmetric": bool = true,
-        /// How long the partition lasts. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// No message reaches a process or leaves it.
-    Isolate "isolate", r#"{ at = "4s", do = "isolate", node = "store-1", for = "2s" }"# {
-        /// The process that is cut off.
-        node "node": Node,
-        /// How long it is cut off. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// Messages in one direction wait. They arrive in order when the fault ends.
-    Clog "cut", r#"{ at = "4s", do = "cut", from = "store-1", to = "store-2", for = "1s" }"# {
-        /// The sender.
-        from "from": Endpoint,
-        /// The receiver.
-        to "to": Endpoint,
-        /// How long messages wait. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// Messages in one direction take longer.
-    SlowLink "slow-link", r#"{ at = "4s", do = "slow-link", from = "store-1", to = "store-2", delay = "200ms" }"# {
-        /// The sender.
-        from "from": Endpoint,
-        /// The receiver.
-        to "to": Endpoint,
-        /// The additional delay of each message.
-        delay "delay": Nanos,
-        /// How long the fault lasts. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// The network drops, duplicates or reorders raft messages in one direction.
-    Lossy "lossy", r#"{ at = "4s", do = "lossy", from = "store-1", to = "store-2", drop = "10%", for = "2s" }"# {
-        /// The sender.
-        from "from": Endpoint,
-        /// The receiver.
-        to "to": Endpoint,
-        /// The share of messages that the network drops.
-        drop "drop": Ratio = Ratio::ZERO,
-        /// The share of messages that the network delivers twice.
-        duplicate "duplicate": Ratio = Ratio::ZERO,
-        /// The share of messages that later messages may overtake.
-        reorder "reorder": Ratio = Ratio::ZERO,
-        /// How long the fault lasts. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
     }
 
     /// The network drops, delays, duplicates or holds the messages of one kind, region and direction.
@@ -161,22 +55,6 @@ harness::actions! {
         lasting "for": Option<Nanos> = None,
     }
 
-    /// One task of a store gets no processor time, while all others go on.
-    HoldTask "hold-task", r#"{ at = "4s", do = "hold-task", node = "store-1", task = "apply", for = "2s" }"# {
-        /// The store.
-        node "node": Node,
-        /// The name of the task. Of several tasks with this name, the next one that wants to run is held.
-        task "task": Task,
-        /// How long the task is held. Without it, until `lift` or `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// Filters and holds of tasks end. Held messages arrive, and held tasks go on.
-    Lift "lift", r#"{ at = "6s", do = "lift", node = "store-3" }"# {
-        /// Only the filters and holds that name this store end. Without it, all do.
-        node "node": Option<Node> = None,
-    }
-
     /// One byte of a snapshot's file changes on its way to another store.
     DamageSnapshot "damage-snapshot", r#"{ at = "4s", do = "damage-snapshot", to = "store-3", for = "2s" }"# {
         /// The receiver. Without it, all stores.
@@ -185,101 +63,6 @@ harness::actions! {
         count "count": u64 = 1,
         /// How long the step waits for chunks. Without it, until `heal`.
         lasting "for": Option<Nanos> = None,
-    }
-
-    /// The connections of a process break once. Both ends notice it and connect again.
-    ResetConnections "reset", r#"{ at = "4s", do = "reset", node = "store-1", with = "store-2" }"# {
-        /// The process whose connections break.
-        node "node": Node,
-        /// The other end of the connections. Without it, all connections break.
-        with "with": Option<Endpoint> = None,
-    }
-
-    /// A firewall forgets connections: nothing passes on them any more, without an error. New ones work.
-    ForgetConnections "forget", r#"{ at = "4s", do = "forget", node = "store-1", with = "store-2" }"# {
-        /// The process whose connections are forgotten.
-        node "node": Node,
-        /// The other end of the connections. Without it, all connections are forgotten.
-        with "with": Option<Endpoint> = None,
-    }
-
-    /// Nothing happens. Other steps can follow this one with `after`.
-    Note "note", r#"{ on = { fact = "snapshot-generating" }, within = "5s", do = "note" }"# {}
-
-    /// Faults and clients go on, and steps `after` this one wait, until the present work has ended or is late.
-    Settle "settle", r#"{ at = "5s", do = "settle" }"# {}
-
-    /// All faults of networks, disks and failpoints end, and suspended processes continue.
-    Heal "heal", r#"{ at = "9s", do = "heal" }"# {}
-
-    /// The clock of a process runs faster or slower, or its wall clock jumps.
-    Clock "clock", r#"{ at = "6s", do = "clock", node = "store-3", drift-ppm = 200 }"# {
-        /// The process whose clock changes.
-        node "node": Node,
-        /// How much too fast the clock runs, in parts per million.
-        drift_ppm "drift-ppm": i64 = 0,
-        /// How far the wall clock jumps.
-        wall_step "wall-step": SignedNanos = SignedNanos(0),
-    }
-
-    /// Calls to the disk of a process fail, wait or lose data.
-    DiskFault "disk-fault", r#"{ at = "3s", do = "disk-fault", node = "store-1", kind = "read-eio", path = "snap/*", count = 2 }"# {
-        /// The process whose disk fails.
-        node "node": Node,
-        /// The kind of fault.
-        kind "kind": DiskFault,
-        /// The files that fail, with `*` and `?` as in a shell. Without it, all files.
-        path "path": Option<String> = None,
-        /// How many calls fail. Without it, all calls.
-        count "count": Option<u64> = None,
-        /// How long each call waits if the kind is `stall`.
-        delay "delay": Option<Nanos> = None,
-        /// How long the fault lasts. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// The disk of a process answers no call. The calls go on when the fault ends.
-    HangDisk "hang-disk", r#"{ at = "3s", do = "hang-disk", node = "store-1" }"# {
-        /// The process whose disk hangs.
-        node "node": Node,
-        /// How long the disk hangs. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// One durable byte of one file reads wrong. In a log, it lies before the last two syncs.
-    DamageFile "damage-file", r#"{ at = "3s", do = "damage-file", node = "store-1", path = "*.table", for = "2s" }"# {
-        /// The process that has the file.
-        node "node": Node,
-        /// The files of which the step draws one, with `*` and `?` as in a shell.
-        path "path": String,
-        /// How long the byte reads wrong. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// A process cannot read the statistics that its system keeps of disk traffic.
-    UnreadableStats "unreadable-stats", r#"{ at = "3s", do = "unreadable-stats", node = "store-1", for = "2s" }"# {
-        /// The process that cannot read them.
-        node "node": Node,
-        /// How long the fault lasts. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// Files of a process disappear while it runs, as if a person deleted them.
-    RemoveFiles "remove-files", r#"{ at = "3s", do = "remove-files", node = "store-1", path = "snap/gen_*" }"# {
-        /// The process that loses files.
-        node "node": Node,
-        /// The files that disappear, with `*` as in a shell.
-        path "path": String,
-    }
-
-    /// A failpoint of one process gets a new action.
-    Failpoint "failpoint", r#"{ at = "1s", do = "failpoint", node = "store-1", site = "snapshot-before-build-table", action = "1*pause" }"# {
-        /// The process that has the failpoint.
-        node "node": Node,
-        /// The name of the failpoint.
-        site "site": Site,
-        /// The new action, in the grammar of fail-rs.
-        action "action": PointAction,
     }
 
     /// The leader of a region splits it at a key.
@@ -450,18 +233,6 @@ harness::actions! {
         /// The run fails if the read has not succeeded after this time. Without it, the read may fail.
         deadline "deadline": Option<Nanos> = None,
     }
-
-    /// The clients of the workload finish their current operations and begin no new ones.
-    PauseClients "pause-clients", r#"{ at = "2s", do = "pause-clients", for = "3s" }"# {
-        /// How long they pause. Without it, until `heal`.
-        lasting "for": Option<Nanos> = None,
-    }
-
-    /// The run fails if the fact in this step's `on` is not reported `within` its time.
-    Expect "expect", r#"{ on = { fact = "elected", node = "store-2" }, within = "2s", do = "expect" }"# {}
-
-    /// The run fails if the fact in this step's `on` is reported `within` its time.
-    Forbid "forbid", r#"{ on = { fact = "elected", node = "store-2" }, within = "2s", do = "forbid" }"# {}
 
     /// The run fails unless a region gets a leader that can reach a majority. Steps `after` this one wait for that.
     ExpectLeader "expect-leader", r#"{ at = "5s", do = "expect-leader", key = "k0042", deadline = "2s" }"# {

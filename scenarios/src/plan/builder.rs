@@ -2,7 +2,7 @@
 
 use harness::{Seed, Stream};
 
-use super::{Action, Endpoint, Nanos, Node, Plan, PointAction, Release, Sides, Site, Step, When};
+use super::{Action, Endpoint, General, Nanos, Node, Plan, PointAction, Release, Sides, Site, Step, When};
 
 /// A plan to which a generator adds steps.
 pub struct PlanBuilder {
@@ -45,7 +45,7 @@ impl PlanBuilder {
 
 /// Sets a failpoint.
 pub fn failpoint(node: &Node, site: &str, action: impl Into<String>) -> Action {
-    Action::Failpoint { node: node.clone(), site: Site::new(site), action: PointAction::new(action) }
+    General::Failpoint { node: node.clone(), site: Site::new(site), action: PointAction::new(action) }.into()
 }
 
 /// Starts a process, as another release if one is given.
@@ -56,7 +56,7 @@ pub fn restart(node: &Node, release: Option<Release>) -> Action {
 /// Cuts the network between two groups of processes in both directions.
 pub fn partition(one: &[Node], other: &[Node], lasting: Option<Nanos>) -> Action {
     let side = |nodes: &[Node]| nodes.iter().map(Endpoint::from).collect();
-    Action::Partition { sides: Sides(vec![side(one), side(other)]), symmetric: true, lasting }
+    General::Partition { sides: Sides(vec![side(one), side(other)]), symmetric: true, lasting }.into()
 }
 
 /// Draws one element of a list that is not empty.

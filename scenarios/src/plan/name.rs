@@ -1,12 +1,8 @@
-//! The value types that only the store's plans use, such as keys, releases, disk faults and message kinds.
+//! The value types that only the store's plans use, such as keys, message kinds and tasks.
 
 use bytes::Bytes;
-use harness::plan::Nanos;
 
 harness::checked_names! {
-    /// A release that a process runs as.
-    Release, "release", |spot| spot.listed("release")?, |draw| draw.word("release");
-
     /// A key of the store.
     Key, "key", |spot| {
         let key = spot.text("a key such as \"k0042\"")?;
@@ -18,51 +14,7 @@ harness::checked_names! {
 }
 
 harness::closed_list! {
-    /// Which unsynced bytes and names a power loss keeps.
-    Keep, "choice", "nothing|prefix|sectors|everything|ext4|seeded" {
-        /// Only what was synced.
-        Nothing = "nothing",
-        /// The oldest writes, up to a random point, perhaps in the middle of a write.
-        Prefix = "prefix",
-        /// A random subset of the sectors.
-        Sectors = "sectors",
-        /// Everything: the process dies, but the machine does not.
-        Everything = "everything",
-        /// A random part that ext4 can keep.
-        Ext4 = "ext4",
-        /// One of the others, drawn from the run's seed.
-        Seeded = "seeded",
-    }
-
-    /// A fault of a disk.
-    DiskFault, "kind of disk fault",
-        "read-eio|short-read|stall|write-eio|sync-eio|name-eio|enospc|rot|misdirected-write|lost-write|false-sync" {
-        /// A read fails with EIO.
-        ReadEio = "read-eio",
-        /// A read returns fewer bytes than requested.
-        ShortRead = "short-read",
-        /// Calls wait.
-        Stall = "stall",
-        /// A write fails with EIO.
-        WriteEio = "write-eio",
-        /// A sync fails with EIO.
-        SyncEio = "sync-eio",
-        /// A call that creates, renames or removes a file, or syncs a directory, fails with EIO.
-        NameEio = "name-eio",
-        /// A write fails with ENOSPC.
-        NoSpace = "enospc",
-        /// A read returns altered bytes.
-        Rot = "rot",
-        /// A write goes to another place in its file.
-        MisdirectedWrite = "misdirected-write",
-        /// A write succeeds but never happens.
-        LostWrite = "lost-write",
-        /// A sync succeeds but makes nothing durable.
-        FalseSync = "false-sync",
-    }
-
     /// A kind of message between two peers of a region.
-    #[non_exhaustive]
     MessageKind, "kind of message",
         "any|append|append-response|heartbeat|heartbeat-response|pre-vote|pre-vote-response|vote|vote-response|\
          read-index|read-index-response|transfer-leader|timeout-now|snapshot|hibernate|stale-check|peer-removed|merge|\
@@ -107,21 +59,7 @@ harness::closed_list! {
         Preload = "preload",
     }
 
-    /// The effect of a filter on a message.
-    #[non_exhaustive]
-    FilterAction, "action of a filter", "drop|delay|duplicate|hold" {
-        /// The message is lost.
-        Drop = "drop",
-        /// The message takes longer, and later ones overtake it.
-        Delay = "delay",
-        /// The message arrives twice.
-        Duplicate = "duplicate",
-        /// The message arrives when the filter ends.
-        Hold = "hold",
-    }
-
     /// How a store makes sure that a read sees the newest value.
-    #[non_exhaustive]
     ReadKind, "kind of read", "lease|read-index|replica" {
         /// The leader trusts its lease, if it has one.
         Lease = "lease",
@@ -132,7 +70,6 @@ harness::closed_list! {
     }
 
     /// A task of a store.
-    #[non_exhaustive]
     Task, "task",
         "raft-loop|log-writer|apply|reader|raft-client|fetch-entries|log-purge|region-worker|build-snapshot|\
          send-snapshot|apply-snapshot|snapshot-collect|measure|ask-split|report-split|merge-entries|target-check|\
@@ -210,19 +147,7 @@ impl Key {
     }
 }
 
-impl DiskFault {
-    /// Whether a store stops when it meets the fault.
-    pub fn stops_store(self) -> bool {
-        matches!(self, Self::ReadEio | Self::WriteEio | Self::SyncEio | Self::NameEio | Self::NoSpace)
-    }
-}
-
 harness::name_lists! {
     /// Keys in a list: `["k0042", "k0099"]`.
     Keys of Key, "list of keys";
-}
-
-impl FilterAction {
-    /// How long a filter delays a message if the plan does not say.
-    pub(crate) const DELAY: Nanos = Nanos::millis(500);
 }

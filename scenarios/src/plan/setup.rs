@@ -5,7 +5,7 @@ use harness::{
     shrink::{settings::smaller_counts, times},
 };
 
-use super::name::Release;
+use super::{Release, Task};
 
 /// How long the cluster may take to converge if the plan does not say.
 pub const DEFAULT_CONVERGE_WITHIN: Nanos = Nanos::secs(30);
@@ -78,6 +78,7 @@ impl harness::system::Setup for Setup {
                 (Some("write" | "read" | "expect-leader"), Some(node)) if text("node") == Some(Cluster::PD) => {
                     return Err(node.wrong_value("it should be a store"));
                 }
+                (Some("hold-task"), _) => drop(step.required::<Task>("task", None)?),
                 _ => {}
             }
         }

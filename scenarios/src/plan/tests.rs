@@ -53,7 +53,7 @@ fn omitted_sections_have_defaults() {
 #[test]
 fn the_example_of_every_kind_of_step_is_valid() {
     for kind in <Action as harness::plan::Action>::KINDS {
-        let plan = parsed(&plan_with(&format!("steps = [{}]", kind.example)));
+        let plan = parsed(&plan_with(&format!("steps = [{}]", harness::registry::step_example::<Store>(kind))));
         assert_eq!(harness::plan::Action::kind(&plan.steps[0].action), kind.name);
         assert!(!kind.doc.trim().is_empty(), "{}", kind.name);
     }
@@ -91,6 +91,8 @@ fn an_invalid_section_is_refused_with_the_reason() {
         ("converge-within = \"-1s\"", "`converge-within` is \"-1s\": it is negative"),
         ("steps = [{ at = \"1s\", do = \"split\", key = \"\" }]", "`key` is \"\""),
         ("steps = [{ at = \"1s\", do = \"crash\", node = \"store-5\" }]", "unknown node `store-5`"),
+        ("steps = [{ at = '1s', do = 'hold-task', node = 'store-1', task = 'aply' }]", "unknown task `aply`"),
+        ("steps = [{ at = '1s', do = 'admin', node = 'store-1' }]", "unknown kind of step `admin`"),
         ("steps = [{ at = \"1s\", do = \"expect\" }]", "the step `expect` needs `on`"),
         ("steps = [{ at = \"1s\", do = \"write\", key = \"a\", within = \"1s\" }]", "of this step is `deadline`"),
         ("steps = [{ at = \"1s\", do = \"read\", key = \"a\", node = \"pd\" }]", "it should be a store"),

@@ -18,7 +18,7 @@ use crate::{
     cluster_state::Goals,
     event::SimulatorEvent,
     nemesis::{self, AdminClient, AdminCommand, Latencies, Unanswered, ValueBytes},
-    plan::{Action, Key, Keys, Knobs, Nanos, Ratio, Size, Step, knobs},
+    plan::{Action, General, Key, Keys, Knobs, Nanos, Ratio, Size, Step, knobs},
     workload,
 };
 
@@ -185,7 +185,7 @@ async fn keep_house(
 ) -> Result<(), Vec<String>> {
     let knobs = &cluster.plan().knobs;
     let stays = |step: &Step| {
-        matches!(&step.action, Action::Failpoint { site, action, .. }
+        matches!(&step.action, Action::General(General::Failpoint { site, action, .. })
             if site.as_str() == node::engine::site::BEFORE_REMOVE.name() && action.as_str().contains("return"))
     };
     let mut goals = Goals {

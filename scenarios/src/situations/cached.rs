@@ -5,7 +5,7 @@ use node::{cache::site, store::site as store_site};
 
 use super::{commands::admin_command, focus::Focus, step_group::*};
 use crate::plan::{
-    Action, DiskFault, Key, Nanos,
+    Action, DiskFault, General, Key, Nanos,
     builder::{failpoint, one_of},
 };
 
@@ -102,7 +102,7 @@ pub fn snapshot_of_a_cached_region(focus: &Focus<'_>, stream: &mut Stream) -> Op
     let mut steps = vec![
         (Nanos::ZERO, Action::TransferLeader { key: key.clone(), to: leader }),
         (Nanos::millis(load), Action::CacheLoad { node: Some(node.clone()), key: key.clone() }),
-        (Nanos::millis(cut), Action::Isolate { node, lasting: Some(Nanos::millis(away)) }),
+        (Nanos::millis(cut), General::Isolate { node, lasting: Some(Nanos::millis(away)) }.into()),
         (Nanos::millis(cut + stream.range(10..=150)), Action::Split { key }),
     ];
     let compacted = Nanos::millis(cut + away - stream.range(20..=100));
@@ -118,7 +118,7 @@ pub fn failing_loads(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup
     // error.
     let (kind, path, count) = (DiskFault::ReadEio, Some("engine/*.table".to_owned()), Some(stream.range(5..=12)));
     let mut steps = vec![(Nanos::ZERO, Action::Flush { node: node.clone() })];
-    steps.push((Nanos::millis(200), Action::DiskFault { node, kind, path, count, delay: None, lasting }));
+    steps.push((Nanos::millis(200), General::DiskFault { node, kind, path, count, delay: None, lasting }.into()));
     steps.extend(delayed(Nanos::millis(stream.range(150..=300)), loads));
     for _ in 0..stream.range(1..=3) {
         steps.push((Nanos::millis(stream.range(200..=1_500)), Action::Split { key: focus.border(stream) }));

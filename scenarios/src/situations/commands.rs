@@ -5,7 +5,7 @@ use node::store::site as store_site;
 
 use super::{effects, failpoints, faults, focus::Focus, step_group::*};
 use crate::plan::{
-    Action, Cluster, DiskFault, Key, Nanos, Node, On,
+    Action, Cluster, DiskFault, General, Key, Nanos, Node, On,
     builder::{failpoint, one_of},
 };
 
@@ -87,7 +87,7 @@ pub fn chase(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
         let facts = [effects::of(&cause), &["proposed", "committed"]].concat();
         let on = On::new(one_of(stream, &facts), Nanos::secs(4));
         let mut steps = match stream.below(5) {
-            0 => vec![(Nanos::ZERO, Action::Heal {})],
+            0 => vec![(Nanos::ZERO, General::Heal {}.into())],
             1 => one_way(focus, stream)?,
             _ => {
                 let node = focus.store(stream);
@@ -106,7 +106,7 @@ pub fn chase(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
 /// Messages from one store to another wait.
 fn one_way(focus: &Focus<'_>, stream: &mut Stream) -> Option<Steps> {
     let (from, to) = focus.link(stream)?;
-    Some(vec![(Nanos::ZERO, Action::Clog { from, to, lasting: Some(fault_duration(stream)) })])
+    Some(vec![(Nanos::ZERO, General::Cut { from, to, lasting: Some(fault_duration(stream)) }.into())])
 }
 
 /// The disk of a store stalls while commands change its regions.
@@ -115,7 +115,8 @@ pub fn commands_on_a_slow_disk(focus: &Focus<'_>, stream: &mut Stream) -> Option
     let lasting = Nanos::millis(stream.range(500..=4_000));
     let delay = Some(Nanos::millis(stream.range(50..=2_500)));
     let (kind, path) = (DiskFault::Stall, stream.ratio(1, 2).then(|| "raft*".to_owned()));
-    let stall = Action::DiskFault { node: node.clone(), kind, path, count: None, delay, lasting: Some(lasting) };
+    let stall =
+        General::DiskFault { node: node.clone(), kind, path, count: None, delay, lasting: Some(lasting) }.into();
     let mut steps = vec![(Nanos::ZERO, stall)];
     let mut at = Nanos::ZERO;
     for _ in 0..stream.range(1..=4) {

@@ -9,7 +9,7 @@ use node::store::site as store_site;
 
 use super::{focus::Focus, recovery::lose_and_recover, step_group::*};
 use crate::plan::{
-    Action, Cluster, FilterAction, Key, MessageKind, Nanos, Node, On, Task,
+    Action, Cluster, FilterAction, General, Key, MessageKind, Nanos, Node, On, Task,
     builder::{failpoint, one_of},
 };
 
@@ -150,10 +150,12 @@ impl Scene {
     fn disturbance(&self, stream: &mut Stream) -> Option<(On, Steps)> {
         let (node, lasting) = (one_of(stream, &self.survivors), Some(fault_duration(stream)));
         let (fact, steps) = match stream.below(6) {
-            0 | 1 => ("force-leader-asks", one(Action::HoldTask { node, task: Task::Apply, lasting })),
+            0 | 1 => {
+                ("force-leader-asks", one(General::HoldTask { node, task: Task::Apply.to_string(), lasting }.into()))
+            }
             2 => {
                 let (from, to) = ((&node).into(), (&Node::new(Cluster::PD)).into());
-                ("recovery-report-accepted", one(Action::Clog { from, to, lasting }))
+                ("recovery-report-accepted", one(General::Cut { from, to, lasting }.into()))
             }
             3 if self.survivors.len() > 1 => {
                 ("force-leader-entered", lose_and_recover(&[node], Nanos::ZERO, Nanos::secs(2)))

@@ -1,6 +1,6 @@
 //! The facts that steps cause in stores. A step that waits for any other rare fact mostly waits in vain.
 
-use crate::plan::Action;
+use crate::plan::{Action, General};
 
 pub const SPLIT: &[&str] = &["split-applied", "split-child", "peer-created", "region-changed", "region-state-written"];
 
@@ -58,11 +58,11 @@ pub fn of(action: &Action) -> &'static [&'static str] {
         Action::TransferLeader { .. } => TRANSFER,
         Action::CompactLog { .. } => LOG_COMPACTION,
         Action::RemovePeer { .. } | Action::RemoveStore { .. } => REMOVAL,
-        Action::AddPeer { .. } | Action::ReplacePeer { .. } | Action::Wipe { .. } => NEW_PEER,
+        Action::AddPeer { .. } | Action::ReplacePeer { .. } | Action::General(General::Wipe { .. }) => NEW_PEER,
         Action::Flush { .. } | Action::Compact { .. } | Action::GcSnapshots { .. } => MAINTENANCE,
-        Action::Bounce { .. } | Action::Restart { .. } | Action::Upgrade { .. } => START,
+        Action::General(General::PowerLoss { .. }) | Action::Restart { .. } | Action::Upgrade { .. } => START,
         Action::UnsafeRecover { .. } => RECOVERY,
-        Action::Isolate { .. } | Action::Partition { .. } => &["role-changed"],
+        Action::General(General::Isolate { .. } | General::Partition { .. }) => &["role-changed"],
         _ => &[],
     }
 }

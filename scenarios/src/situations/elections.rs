@@ -8,7 +8,7 @@ use super::{
     step_group::{StepGroup, Steps, keep},
 };
 use crate::plan::{
-    Action, Cluster, DiskFault, Endpoint, Nanos, Node, On, Sides,
+    Action, Cluster, DiskFault, Endpoint, General, Nanos, Node, On, Sides,
     builder::{one_of, partition},
 };
 
@@ -32,12 +32,12 @@ pub fn old_answers(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> 
         let (from, to) = (Endpoint::from(other), Endpoint::from(&node));
         if number == 0 || stream.ratio(1, 2) {
             let (from, to) = (from.clone(), to.clone());
-            steps.push((slow, Action::SlowLink { from, to, delay, lasting: Some(is_slow) }));
+            steps.push((slow, General::SlowLink { from, to, delay, lasting: Some(is_slow) }.into()));
         }
-        steps.push((cut, Action::Clog { from: from.clone(), to: to.clone(), lasting: clogged }));
-        steps.push((cut, Action::Clog { from: to, to: from, lasting: clogged }));
+        steps.push((cut, General::Cut { from: from.clone(), to: to.clone(), lasting: clogged }.into()));
+        steps.push((cut, General::Cut { from: to, to: from, lasting: clogged }.into()));
     }
-    steps.push((pause, Action::Pause { node, lasting: Some(away) }));
+    steps.push((pause, General::Pause { node, lasting: Some(away) }.into()));
     Some(steps.into())
 }
 
@@ -57,9 +57,9 @@ pub fn restart_before_an_election(focus: &Focus<'_>, stream: &mut Stream) -> Opt
     steps.push((cut, partition(leader, candidate, Some(part(220)))));
     let restart = Nanos(cut.0 + part(stream.range(80..=130)).0);
     let (from, to) = (Endpoint::from(&leader[0]), Endpoint::from(voter));
-    steps.push((restart, Action::Clog { from, to, lasting: Some(part(150)) }));
+    steps.push((restart, General::Cut { from, to, lasting: Some(part(150)) }.into()));
     let down = Nanos::millis(stream.range(1..=5));
-    steps.push((restart, Action::Bounce { node: voter.clone(), keep: keep(stream), down }));
+    steps.push((restart, General::PowerLoss { node: voter.clone(), keep: keep(stream), down }.into()));
     Some(steps.into())
 }
 
@@ -77,14 +77,14 @@ pub fn slow_successor(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGrou
     for from in &others {
         // Followers learn late about writes that the old leader has already acknowledged.
         let (delay, to) = (Nanos::millis(stream.range(10..=100)), Endpoint::from(from));
-        steps.push((slow, Action::SlowLink { from: Endpoint::from(&node), to, delay, lasting }));
+        steps.push((slow, General::SlowLink { from: Endpoint::from(&node), to, delay, lasting }.into()));
         let delay = Nanos::millis(stream.range(50..=400));
         for to in others.iter().filter(|to| *to != from) {
             let (from, to) = (Endpoint::from(from), Endpoint::from(to));
-            steps.push((slow, Action::SlowLink { from, to, delay, lasting }));
+            steps.push((slow, General::SlowLink { from, to, delay, lasting }.into()));
         }
     }
-    steps.push((leaves, Action::Bounce { node, keep: keep(stream), down: away }));
+    steps.push((leaves, General::PowerLoss { node, keep: keep(stream), down: away }.into()));
     Some(steps.into())
 }
 
@@ -92,10 +92,13 @@ pub fn slow_successor(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGrou
 /// the only one with voters, this begins when a learner follows it.
 pub fn power_loss_in_an_election(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
     let node = focus.store(stream);
-    let lost = |stream: &mut Stream| Action::Bounce {
-        node: node.clone(),
-        keep: keep(stream),
-        down: Nanos::millis(one_of(stream, &[1, 20, 500])),
+    let lost = |stream: &mut Stream| {
+        General::PowerLoss {
+            node: node.clone(),
+            keep: keep(stream),
+            down: Nanos::millis(one_of(stream, &[1, 20, 500])),
+        }
+        .into()
     };
     let first = lost(stream);
     let on = On::new("role-changed", Nanos::secs(4)).by(&node);
@@ -129,20 +132,21 @@ pub fn unfinished_change(focus: &Focus<'_>, slow_disk: Option<bool>, stream: &mu
     let steps = vec![(Nanos::ZERO, lead), (Nanos::millis(stream.range(300..=900)), change)];
     // The successor receives the proposal, but its answers do not reach the leader.
     let side = |node: &Node| vec![Endpoint::from(node)];
-    let cut = Action::Partition { sides: Sides(vec![side(successor), side(leader)]), symmetric: false, lasting: None };
+    let cut = General::Partition { sides: Sides(vec![side(successor), side(leader)]), symmetric: false, lasting: None }
+        .into();
     let proposed = On::new("proposed", Nanos::secs(3)).by(leader).with("kind", "conf-change");
     let steps_down = On::new("role-changed", Nanos::secs(3)).by(leader).with("role", "follower");
     let timeout = focus.election_timeout().0;
     let pause = Nanos(timeout * stream.range(15..=30) / 10);
     let healed = vec![
-        (Nanos::ZERO, Action::Heal {}),
-        (Nanos::ZERO, Action::Pause { node: leader.clone(), lasting: Some(pause) }),
+        (Nanos::ZERO, General::Heal {}.into()),
+        (Nanos::ZERO, General::Pause { node: leader.clone(), lasting: Some(pause) }.into()),
     ];
     let elected = On::new("elected", Nanos::secs(3)).by(successor);
     let has_slow_disk = slow_disk.unwrap_or_else(|| stream.ratio(1, 2));
     let during = match has_slow_disk {
         true => slow_log(leader, Nanos::millis(stream.range(10..=100)), Nanos::secs(5)),
-        false => Action::Note {},
+        false => General::Note {}.into(),
     };
     let then = vec![
         (proposed, vec![(Nanos::ZERO, cut)]),
@@ -170,7 +174,7 @@ fn after_the_change(
     let (on, fault) = match stream.below(5) {
         0 if !is_usual => {
             let node = one_of(stream, &[leader, successor]).clone();
-            let lost = Action::Bounce { node, keep: keep(stream), down: lasting };
+            let lost = General::PowerLoss { node, keep: keep(stream), down: lasting }.into();
             let fault = one_of(stream, &[slow, cut, lost]);
             (facts::fact_of(None, &["conf-", "committed"], Nanos::secs(3), stream), fault)
         }
@@ -182,7 +186,7 @@ fn after_the_change(
 
 /// Every operation on the raft log of a store takes longer.
 fn slow_log(node: &Node, delay: Nanos, lasting: Nanos) -> Action {
-    Action::DiskFault {
+    General::DiskFault {
         node: node.clone(),
         kind: DiskFault::Stall,
         path: Some("raft*".to_owned()),
@@ -190,4 +194,5 @@ fn slow_log(node: &Node, delay: Nanos, lasting: Nanos) -> Action {
         delay: Some(delay),
         lasting: Some(lasting),
     }
+    .into()
 }

@@ -6,7 +6,7 @@ use harness::Stream;
 
 use super::{commands::admin_command, effects, failpoints, focus::Focus, step_group::*};
 use crate::plan::{
-    Action, Cluster, Endpoint, Nanos, Node, On, Sides,
+    Action, Cluster, Endpoint, General, Nanos, Node, On, Sides,
     builder::{one_of, partition},
     knobs,
 };
@@ -19,10 +19,10 @@ pub fn process_fault(focus: &Focus<'_>, node: &Node, stream: &mut Stream) -> Ste
     let lasting = Nanos::millis(stream.range(200..=5_000));
     let keep = keep(stream);
     vec![match stream.below(6) {
-        0 => (Nanos::ZERO, Action::Isolate { node: node.clone(), lasting: Some(lasting) }),
+        0 => (Nanos::ZERO, General::Isolate { node: node.clone(), lasting: Some(lasting) }.into()),
         1 | 2 => (Nanos::ZERO, cut_off(focus, node, lasting, stream)),
-        3 => (Nanos::ZERO, Action::Bounce { node: node.clone(), keep, down: any_duration(stream) }),
-        4 => (Nanos::ZERO, Action::Pause { node: node.clone(), lasting: Some(lasting) }),
+        3 => (Nanos::ZERO, General::PowerLoss { node: node.clone(), keep, down: any_duration(stream) }.into()),
+        4 => (Nanos::ZERO, General::Pause { node: node.clone(), lasting: Some(lasting) }.into()),
         _ => return failpoints::hang_component(focus.plan, node, lasting, stream),
     }]
 }
@@ -36,7 +36,7 @@ pub fn cut_off(focus: &Focus<'_>, node: &Node, lasting: Nanos, stream: &mut Stre
     if stream.ratio(1, 2) {
         sides.reverse();
     }
-    Action::Partition { sides: Sides(sides), symmetric: stream.ratio(2, 3), lasting: Some(lasting) }
+    General::Partition { sides: Sides(sides), symmetric: stream.ratio(2, 3), lasting: Some(lasting) }.into()
 }
 
 /// Adds clients to the sides of half of all partitions, either all to one side or each to a random
@@ -61,11 +61,11 @@ pub fn fall_behind(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> 
     let away = Nanos::millis(stream.range(1_000..=4_000));
     let mut steps = Vec::new();
     match stream.below(5) {
-        0 => steps.push((Nanos::ZERO, Action::Isolate { node: node.clone(), lasting: Some(away) })),
-        1 => steps.push((Nanos::ZERO, Action::Pause { node: node.clone(), lasting: Some(away) })),
+        0 => steps.push((Nanos::ZERO, General::Isolate { node: node.clone(), lasting: Some(away) }.into())),
+        1 => steps.push((Nanos::ZERO, General::Pause { node: node.clone(), lasting: Some(away) }.into())),
         2 => {
             let keep = keep(stream);
-            steps.push((Nanos::ZERO, Action::Bounce { node: node.clone(), keep, down: away }));
+            steps.push((Nanos::ZERO, General::PowerLoss { node: node.clone(), keep, down: away }.into()));
         }
         3 => steps.extend(failpoints::hang_component(focus.plan, &node, away, stream)),
         _ => {
@@ -92,15 +92,15 @@ pub fn fall_behind(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> 
         let commands = steps.iter().flat_map(|(_, action)| effects::of(action));
         let caused: Vec<&str> = commands.chain(effects::CATCH_UP).copied().collect();
         let on = On::new(one_of(stream, &caused), Nanos::secs(8)).by(&node);
-        let crash = Action::Bounce { node: node.clone(), keep: keep(stream), down: any_duration(stream) };
+        let crash = General::PowerLoss { node: node.clone(), keep: keep(stream), down: any_duration(stream) }.into();
         if stream.ratio(1, 2) {
             // The store loses power between two writes that belong together.
-            then.push((on, vec![(Nanos::ZERO, Action::Note {})]));
+            then.push((on, vec![(Nanos::ZERO, General::Note {}.into())]));
             let mut on = On::new("file-synced", Nanos::secs(2)).by(&node);
             on.nth = stream.range(1..=4);
             then.push((on, vec![(Nanos::ZERO, crash)]));
         } else {
-            then.push((on, vec![(Nanos::ZERO, Action::Note {}), (short_pause(stream), crash)]));
+            then.push((on, vec![(Nanos::ZERO, General::Note {}.into()), (short_pause(stream), crash)]));
         }
     }
     Some(StepGroup { steps, then })
@@ -111,8 +111,8 @@ pub fn lead_and_fail(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup
     let node = focus.store(stream);
     let lead = Action::TransferLeader { key: focus.key(stream), to: node.clone() };
     let fault = match stream.below(4) {
-        0 => Action::Bounce { node, keep: keep(stream), down: any_duration(stream) },
-        1 => Action::Pause { node, lasting: Some(fault_duration(stream)) },
+        0 => General::PowerLoss { node, keep: keep(stream), down: any_duration(stream) }.into(),
+        1 => General::Pause { node, lasting: Some(fault_duration(stream)) }.into(),
         _ => {
             let lasting = fault_duration(stream);
             cut_off(focus, &node, lasting, stream)
@@ -135,7 +135,7 @@ pub fn power_loss_after_a_conflict(focus: &Focus<'_>, stream: &mut Stream) -> Op
     let (at, append) = (Nanos::millis(stream.range(50..=300)), Action::ComputeHash { key: key.clone() });
     let steps = vec![(Nanos::ZERO, lead), (at, cut), (at, append)];
     let conflict = On::new("log-conflict", Nanos(lasting.0 + Nanos::secs(2).0)).by(&node);
-    let lost = Action::Bounce { node: node.clone(), keep: keep(stream), down: any_duration(stream) };
+    let lost = General::PowerLoss { node: node.clone(), keep: keep(stream), down: any_duration(stream) }.into();
     let purge = focus.plan.knobs.get(knobs::RAFT_LOG_PURGE_TICK).min(Nanos::secs(1));
     let then = match stream.below(3) {
         0 => vec![(conflict, vec![(Nanos::micros(stream.range(0..=2_000)), lost)])],
@@ -158,7 +158,7 @@ pub fn repeated_crashes(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGr
     let mut at = Nanos::ZERO;
     for _ in 0..stream.range(2..=5) {
         let down = Nanos::millis(one_of(stream, &[1, 5, 20, 100, 500]));
-        steps.push((at, Action::Bounce { node: node.clone(), keep: keep(stream), down }));
+        steps.push((at, General::PowerLoss { node: node.clone(), keep: keep(stream), down }.into()));
         at = Nanos(at.0 + Nanos::millis(stream.range(50..=900)).0);
     }
     let others = focus.others(&node);
@@ -176,7 +176,7 @@ pub fn two_power_losses(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGr
     let node = focus.process(stream);
     let lost = |stream: &mut Stream| {
         let down = Nanos::millis(stream.range(1..=60));
-        Action::Bounce { node: node.clone(), keep: keep(stream), down }
+        General::PowerLoss { node: node.clone(), keep: keep(stream), down }.into()
     };
     let (first, second) = (lost(stream), lost(stream));
     Some(vec![(Nanos::ZERO, first), (Nanos::millis(stream.range(61..=200)), second)].into())
@@ -190,8 +190,8 @@ pub fn power_loss_at_file_event(focus: &Focus<'_>, stream: &mut Stream) -> Optio
     let node = focus.process(stream);
     let restarts = stream.ratio(1, 2);
     let first = match restarts {
-        true => Action::Bounce { node: node.clone(), keep: keep(stream), down: any_duration(stream) },
-        false => Action::Note {},
+        true => General::PowerLoss { node: node.clone(), keep: keep(stream), down: any_duration(stream) }.into(),
+        false => General::Note {}.into(),
     };
     // Syncs are much more frequent than the other operations.
     let (event, field, most) = one_of(
@@ -213,7 +213,7 @@ pub fn power_loss_at_file_event(focus: &Focus<'_>, stream: &mut Stream) -> Optio
         on = on.with(field, one_of(stream, &FILES));
         on.nth = stream.range(1..=3);
     }
-    let lost = Action::Bounce { node, keep: keep(stream), down: Nanos::millis(stream.range(1..=800)) };
+    let lost = General::PowerLoss { node, keep: keep(stream), down: Nanos::millis(stream.range(1..=800)) }.into();
     Some(StepGroup { steps: vec![(Nanos::ZERO, first)], then: vec![(on, vec![(Nanos::ZERO, lost)])] })
 }
 

@@ -3,7 +3,9 @@
 use harness::Stream;
 
 use super::{focus::Focus, step_group::*};
-use crate::plan::{Action, Cluster, FilterAction, Keep, Key, Keys, MessageKind, Nanos, On, builder::restart, knobs};
+use crate::plan::{
+    Action, Cluster, CrashKeep, FilterAction, General, Key, Keys, MessageKind, Nanos, On, builder::restart, knobs,
+};
 
 /// A store learns that a merge is prepared, and then misses its commit and further changes of the target.
 pub fn missed_merge(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
@@ -11,8 +13,8 @@ pub fn missed_merge(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup>
     let leader = stream.pick(&focus.others(&node))?.clone();
     let away = Nanos::millis(stream.range(1_000..=3_500));
     let fault = match stream.below(3) {
-        0 => Action::Bounce { node: node.clone(), keep: Keep::Everything, down: away },
-        _ => Action::Isolate { node: node.clone(), lasting: Some(away) },
+        0 => General::PowerLoss { node: node.clone(), keep: CrashKeep::Everything, down: away }.into(),
+        _ => General::Isolate { node: node.clone(), lasting: Some(away) }.into(),
     };
     let mut steps = one(fault);
     let mut at = Nanos::millis(stream.range(100..=600));
@@ -70,7 +72,7 @@ pub fn merge_into_an_unknown_target(focus: &Focus<'_>, stream: &mut Stream) -> O
         steps.push((at, command));
         at.0 += Nanos::millis(stream.range(100..=300)).0;
     }
-    steps.push((gone_at, Action::Bounce { node, keep: keep(stream), down: at }));
+    steps.push((gone_at, General::PowerLoss { node, keep: keep(stream), down: at }.into()));
     Some(steps.into())
 }
 
@@ -122,6 +124,6 @@ pub fn merge_on_other_stores(focus: &Focus<'_>, stream: &mut Stream) -> Option<S
     }
     steps.push((ms(at_ms), Action::Split { key: key.clone() }));
     steps.push((ms(at_ms + 200), Action::Merge { key, into: Some(target) }));
-    steps.push((ms(gone_ms), Action::Isolate { node: old[0].clone(), lasting: Some(ms(at_ms)) }));
+    steps.push((ms(gone_ms), General::Isolate { node: old[0].clone(), lasting: Some(ms(at_ms)) }.into()));
     Some(steps.into())
 }

@@ -11,7 +11,7 @@ use super::{
     step_group::*,
 };
 use crate::plan::{
-    Action, FilterAction, Key, MessageKind, Nanos, Node, On, Task,
+    Action, FilterAction, General, Key, MessageKind, Nanos, Node, On, Task,
     builder::{one_of, restart},
 };
 
@@ -67,7 +67,7 @@ fn hold(focus: &Focus<'_>, node: &Node, lasting: Nanos, stream: &mut Stream) -> 
     let exists = |task: &Task| focus.has_cache() || !task.as_str().starts_with("cache-");
     let all: Vec<Task> = Task::ALL.iter().copied().filter(exists).collect();
     let task = if stream.ratio(1, 2) { one_of(stream, &USUAL_TASKS) } else { one_of(stream, &all) };
-    Action::HoldTask { node: node.clone(), task, lasting: Some(lasting) }
+    General::HoldTask { node: node.clone(), task: task.to_string(), lasting: Some(lasting) }.into()
 }
 
 /// Aims a command at the region of a key.
@@ -98,13 +98,16 @@ pub fn replaced_while_held(focus: &Focus<'_>, stream: &mut Stream) -> Option<Ste
             (Task::Hash, Action::ComputeHash { key: key.clone() }),
             (Task::Apply, Action::ComputeHash { key: key.clone() }),
             (Task::LogWriter, Action::ComputeHash { key: key.clone() }),
-            (Task::RegionWorker, Action::Note {}),
+            (Task::RegionWorker, General::Note {}.into()),
         ],
     );
     let (held_ms, lasting_ms) = (stream.range(200..=300), stream.range(800..=2_000));
     let steps = vec![
         (ms(0), Action::TransferLeader { key: key.clone(), to: node.clone() }),
-        (ms(held_ms), Action::HoldTask { node: node.clone(), task, lasting: Some(ms(lasting_ms)) }),
+        (
+            ms(held_ms),
+            General::HoldTask { node: node.clone(), task: task.to_string(), lasting: Some(ms(lasting_ms)) }.into(),
+        ),
         (ms(held_ms + 1), work),
         (ms(held_ms + 50), Action::TransferLeader { key: key.clone(), to: other }),
         (ms(held_ms + 200), Action::RemovePeer { key: key.clone(), store: node.clone() }),
@@ -114,8 +117,8 @@ pub fn replaced_while_held(focus: &Focus<'_>, stream: &mut Stream) -> Option<Ste
     if stream.ratio(1, 2) {
         let created = On::new("peer-created", Nanos::secs(3)).by(&node).with("initialized", false);
         let synced = On { nth: stream.range(1..=3), ..On::new("file-synced", Nanos::secs(3)).by(&node) };
-        let lost = Action::Bounce { node, keep: keep(stream), down: any_duration(stream) };
-        group.then = vec![(created, one(Action::Note {})), (synced, one(lost))];
+        let lost = General::PowerLoss { node, keep: keep(stream), down: any_duration(stream) }.into();
+        group.then = vec![(created, one(General::Note {}.into())), (synced, one(lost))];
     }
     Some(group)
 }
@@ -123,11 +126,12 @@ pub fn replaced_while_held(focus: &Focus<'_>, stream: &mut Stream) -> Option<Ste
 /// A file of a store is damaged, and then the store has a reason to read it.
 pub fn damaged_file(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
     let (node, path) = (focus.store(stream), one_of(stream, &FILES).to_owned());
-    let damage = Action::DamageFile { node: node.clone(), path, lasting: Some(fault_duration(stream)) };
+    let damage = General::DamageFile { node: node.clone(), path, lasting: Some(fault_duration(stream)) }.into();
     let reads = match stream.below(4) {
         0 => Action::Compact { node: node.clone() },
         1 => restart(&node, None),
-        _ => Action::Bounce { node: node.clone(), keep: keep(stream), down: Nanos::millis(stream.range(1..=40)) },
+        _ => General::PowerLoss { node: node.clone(), keep: keep(stream), down: Nanos::millis(stream.range(1..=40)) }
+            .into(),
     };
     let flushed = Nanos::millis(stream.range(20..=200));
     Some(vec![(Nanos::ZERO, Action::Flush { node }), (flushed, damage), (Nanos(flushed.0 + 1_000_000), reads)].into())

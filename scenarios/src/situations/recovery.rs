@@ -5,13 +5,13 @@ use node::store::site as store_site;
 
 use super::{failpoints, focus::Focus, step_group::*};
 use crate::plan::{
-    Action, Cluster, Key, Nanos, Node, Nodes,
+    Action, Cluster, General, Key, Nanos, Node, Nodes,
     builder::{failpoint, one_of, restart},
 };
 
 /// Stores are lost at once, and later the operator requests the recovery of their regions.
 pub fn lose_and_recover(lost: &[Node], at: Nanos, requested: Nanos) -> Steps {
-    let mut steps: Steps = lost.iter().map(|node| (at, Action::Lose { node: node.clone() })).collect();
+    let mut steps: Steps = lost.iter().map(|node| (at, General::Lose { node: node.clone() }.into())).collect();
     steps.push((requested, Action::UnsafeRecover { stores: Nodes(lost.to_vec()), timeout: Nanos::secs(40) }));
     steps
 }

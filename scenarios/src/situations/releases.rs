@@ -5,7 +5,7 @@ use node::release::{RELEASES, Release as ReleaseRow};
 
 use super::{step_group::*, stores::any_store};
 use crate::plan::{
-    Action, Cluster, Nanos, On, Plan, Release,
+    Action, Cluster, General, Nanos, On, Plan, Release,
     builder::{one_of, restart},
 };
 
@@ -135,6 +135,6 @@ pub fn interrupted_move(plan: &Plan, stream: &mut Stream) -> (On, StepGroup) {
     let event = one_of(stream, &["file-created", "file-synced", "file-renamed", "file-removed", "dir-synced"]);
     let most = if event.ends_with("synced") { 6 } else { 2 };
     let on = On { nth: stream.range(1..=most), ..On::new(event, Nanos::millis(500)).by(&node) };
-    let lost = Action::Bounce { node, keep: keep(stream), down: Nanos::millis(stream.range(1..=100)) };
-    (moves, StepGroup { steps: one(Action::Note {}), then: vec![(on, one(lost))] })
+    let lost = General::PowerLoss { node, keep: keep(stream), down: Nanos::millis(stream.range(1..=100)) }.into();
+    (moves, StepGroup { steps: one(General::Note {}.into()), then: vec![(on, one(lost))] })
 }

@@ -4,7 +4,7 @@ use harness::Stream;
 
 use super::{focus::Focus, step_group::*};
 use crate::plan::{
-    Action, Cluster, Endpoint, Nanos,
+    Action, Cluster, Endpoint, General, Nanos,
     builder::{one_of, restart},
     knobs,
 };
@@ -22,7 +22,8 @@ pub fn held_requests(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup
         2 => Action::Merge { key: key.clone(), into: None },
         3 => Action::TransferLeader { key: key.clone(), to: stream.pick(&focus.others(&node))?.clone() },
         _ if stream.ratio(1, 2) => restart(&node, None),
-        _ => Action::Bounce { node: node.clone(), keep: keep(stream), down: Nanos::millis(stream.range(1..=50)) },
+        _ => General::PowerLoss { node: node.clone(), keep: keep(stream), down: Nanos::millis(stream.range(1..=50)) }
+            .into(),
     };
     // A restart ends the connections of the store, and all that waits in them. Answers of the driver outlast it.
     let way = if change.effect().change.is_some() { one_of(stream, &[0, 2, 2]) } else { stream.below(4) };
@@ -37,7 +38,7 @@ pub fn held_requests(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup
             2 => (pd.clone(), client),
             _ => (client, store.clone()),
         };
-        steps.push((began, Action::Clog { from, to, lasting: Some(lasting) }));
+        steps.push((began, General::Cut { from, to, lasting: Some(lasting) }.into()));
     }
     steps.push((Nanos(began.0 + lasting.0 * stream.range(10..=50) / 100), change));
     Some(steps.into())

@@ -8,7 +8,7 @@ use super::{
     step_group::{StepGroup, Steps, keep},
 };
 use crate::plan::{
-    Action, Endpoint, Key, Nanos, Node, On, Sides,
+    Action, Endpoint, General, Key, Nanos, Node, On, Sides,
     builder::{failpoint, partition},
     knobs,
 };
@@ -58,7 +58,7 @@ pub fn interrupted_snapshot(focus: &Focus<'_>, merges: bool, stream: &mut Stream
 fn without_clients(focus: &Focus<'_>, stores: &[Node], lasting: Nanos) -> Action {
     let clients = focus.plan.setup.workload.client_names().map(Endpoint::new).collect();
     let sides = Sides(vec![clients, stores.iter().map(Endpoint::from).collect()]);
-    Action::Partition { sides, symmetric: true, lasting: Some(lasting) }
+    General::Partition { sides, symmetric: true, lasting: Some(lasting) }.into()
 }
 
 /// A store, and all others.
@@ -85,7 +85,7 @@ fn senders_without_logs(senders: &[Node], back_ms: u64, stream: &mut Stream) -> 
     let mut steps = Steps::new();
     for node in senders {
         steps.push((before, Action::CompactLog { node: node.clone(), key: None }));
-        steps.push((before, Action::UnreadableStats { node: node.clone(), lasting }));
+        steps.push((before, General::UnreadableStats { node: node.clone(), lasting }.into()));
     }
     steps
 }
@@ -107,7 +107,7 @@ fn slow_receiver(node: &Node, back_ms: u64, stream: &mut Stream) -> Steps {
 fn two_losses_while_applying(node: &Node, begins: On, stream: &mut Stream) -> Vec<(On, Steps)> {
     let mut lost = |most_ms| {
         let (wait, down) = (Nanos::millis(stream.range(0..=most_ms)), Nanos::millis(stream.range(10..=200)));
-        vec![(wait, Action::Bounce { node: node.clone(), keep: keep(stream), down })]
+        vec![(wait, General::PowerLoss { node: node.clone(), keep: keep(stream), down }.into())]
     };
     let ends = On::new("snapshot-collect-while-applying", Nanos::secs(2));
     vec![(begins.by(node), lost(150)), (ends.by(node), lost(10))]
@@ -124,7 +124,7 @@ pub fn repeated_snapshot(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepG
     let mut steps: Steps = vec![
         (Nanos::ZERO, Action::Split { key: key.clone() }),
         (Nanos::millis(150), Action::TransferLeader { key: key.clone(), to: leader }),
-        (Nanos::millis(cut_ms), Action::Isolate { node, lasting: Some(Nanos::millis(away_ms)) }),
+        (Nanos::millis(cut_ms), General::Isolate { node, lasting: Some(Nanos::millis(away_ms)) }.into()),
         (Nanos::millis(back_ms - 200), Action::ComputeHash { key: key.clone() }),
     ];
     let (before_send, after_listing) = (site::BEFORE_SEND.name(), site::AFTER_LISTING.name());
@@ -141,5 +141,5 @@ pub fn repeated_snapshot(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepG
     let again = On::new("snapshot-generating", Nanos::secs(3));
     let collect = |node| (Nanos::millis(stream.range(40..=slow_ms)), Action::GcSnapshots { node });
     let collections = others.into_iter().map(collect).collect();
-    Some(StepGroup { steps, then: vec![(fails, vec![(Nanos::ZERO, Action::Note {})]), (again, collections)] })
+    Some(StepGroup { steps, then: vec![(fails, vec![(Nanos::ZERO, General::Note {}.into())]), (again, collections)] })
 }

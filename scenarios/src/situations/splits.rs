@@ -7,7 +7,7 @@ use super::{
     focus::Focus,
     step_group::{StepGroup, Steps, keep},
 };
-use crate::plan::{Action, Endpoint, Key, Nanos, Node, builder::failpoint};
+use crate::plan::{Action, Endpoint, General, Key, Nanos, Node, builder::failpoint};
 
 /// A store applies splits late. Messages from other stores create its new peers first. These peers
 /// have no data yet, and vote. The store restarts before and after it applies the splits.
@@ -28,7 +28,7 @@ pub fn late_splits(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> 
     }
     let restart = |stream: &mut Stream| {
         let down = Nanos::millis(stream.range(1..=50));
-        Action::Bounce { node: late.clone(), keep: keep(stream), down }
+        General::PowerLoss { node: late.clone(), keep: keep(stream), down }.into()
     };
     at_ms += stream.range(100..=500);
     steps.push((Nanos::millis(at_ms), restart(stream)));
@@ -64,7 +64,7 @@ pub fn overtaken_splits(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGr
     let [late, first, next, ..] = &stores[..] else { return None };
     let (from, to) = (Endpoint::from(first), Endpoint::from(late));
     let lasting = Some(Nanos::millis(stream.range(1_000..=2_000)));
-    let mut steps = vec![(Nanos::millis(300), Action::Clog { from, to, lasting })];
+    let mut steps = vec![(Nanos::millis(300), General::Cut { from, to, lasting }.into())];
     for _ in 0..stream.range(2..=4) {
         // The new region is the one before the border.
         let border = stream.range(1..=focus.plan.setup.workload.keys);

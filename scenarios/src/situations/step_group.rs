@@ -3,7 +3,7 @@
 use harness::Stream;
 
 use super::regions;
-use crate::plan::{Action, Keep, Nanos, On, PlanBuilder, When, builder::one_of};
+use crate::plan::{Action, CrashKeep, General, Nanos, On, PlanBuilder, When, builder::one_of};
 pub use crate::sim_env::runner::random::any_duration;
 
 /// Steps, each with the time since the beginning of the group.
@@ -82,8 +82,18 @@ pub fn short_pause(stream: &mut Stream) -> Nanos {
 }
 
 /// The unsynced data that a disk keeps after a power loss.
-pub fn keep(stream: &mut Stream) -> Keep {
-    one_of(stream, &[Keep::Seeded, Keep::Ext4, Keep::Nothing, Keep::Prefix, Keep::Sectors, Keep::Everything])
+pub fn keep(stream: &mut Stream) -> CrashKeep {
+    one_of(
+        stream,
+        &[
+            CrashKeep::Seeded,
+            CrashKeep::Ext4,
+            CrashKeep::Nothing,
+            CrashKeep::Prefix,
+            CrashKeep::Sectors,
+            CrashKeep::Everything,
+        ],
+    )
 }
 
 /// Delays all steps.
@@ -122,7 +132,7 @@ fn chain(builder: &mut PlanBuilder, when: When, wait: Nanos, steps: Steps) -> u6
     let mut steps = steps.into_iter().peekable();
     let begins_at_once = wait == Nanos::ZERO && steps.peek().is_some_and(|(wait, _)| *wait == Nanos::ZERO);
     let first = if begins_at_once { steps.next() } else { None };
-    let first = builder.push(when, first.map_or(Action::Note {}, |(_, action)| action));
+    let first = builder.push(when, first.map_or(General::Note {}.into(), |(_, action)| action));
     for (later, action) in steps {
         builder.after(first, Nanos(wait.0 + later.0), action);
     }

@@ -4,7 +4,7 @@ use harness::Stream;
 
 use super::step_group::*;
 use crate::plan::{
-    Action, Cluster, Key, Nanos, Node, Plan,
+    Action, Cluster, General, Key, Nanos, Node, Plan,
     builder::{failpoint, partition, restart},
     knobs,
 };
@@ -66,11 +66,11 @@ pub fn drain(plan: &Plan, stream: &mut Stream) -> Steps {
     let is_needed = !is_tiflash && plan.knobs.get(knobs::PD_REPLICAS) < 3;
     match stream.below(4) {
         0 | 1 if is_needed => {}
-        0 => steps.push((wait, Action::Stop { node })),
-        1 => steps.push((wait, Action::Crash { node, keep: keep(stream) })),
+        0 => steps.push((wait, General::Stop { node }.into())),
+        1 => steps.push((wait, General::Crash { node, keep: keep(stream) }.into())),
         2 => {
             let down = Nanos::millis(stream.range(100..=2_000));
-            steps.push((wait, Action::Bounce { node, keep: keep(stream), down }));
+            steps.push((wait, General::PowerLoss { node, keep: keep(stream), down }.into()));
         }
         _ => {}
     }
@@ -90,7 +90,7 @@ pub fn cut_off_targets(plan: &Plan, leaving: &Node, lasting: Nanos) -> Action {
 pub fn tombstone(plan: &Plan, stream: &mut Stream) -> Steps {
     let node = any_store(plan, stream);
     let crash_ms = stream.range(0..=500);
-    let mut steps = vec![(Nanos::millis(crash_ms), Action::Crash { node: node.clone(), keep: keep(stream) })];
+    let mut steps = vec![(Nanos::millis(crash_ms), General::Crash { node: node.clone(), keep: keep(stream) }.into())];
     let tombstone_ms = crash_ms + stream.range(1_200..=2_500);
     steps.push((Nanos::millis(tombstone_ms), Action::TombstoneStore { node }));
     // The first request comes before the other stores take over the replicas, and another one soon

@@ -5,7 +5,7 @@ use harness::Stream;
 
 use super::{ScheduledGroup, schedule::Schedule, topology::TopologyChange};
 use crate::{
-    plan::{Action, Cluster, Nanos, Node, PlanBuilder},
+    plan::{Cluster, General, Nanos, Node, PlanBuilder},
     situations::{
         focus::Focus,
         narrow, outages, releases,
@@ -51,6 +51,7 @@ pub(super) fn draw(
 /// The placement driver and some stores lose power, so that the checkers see what they have saved.
 fn last_restart(focus: &Focus<'_>, stream: &mut Stream) -> Steps {
     let stores = if stream.ratio(1, 2) { focus.stores() } else { vec![focus.store(stream)] };
-    let mut lost = |node| (Nanos::ZERO, Action::Bounce { node, keep: keep(stream), down: Nanos::millis(10) });
+    let mut lost =
+        |node| (Nanos::ZERO, General::PowerLoss { node, keep: keep(stream), down: Nanos::millis(10) }.into());
     stores.into_iter().chain([Node::new(Cluster::PD)]).map(&mut lost).collect()
 }

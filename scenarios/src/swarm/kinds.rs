@@ -4,7 +4,7 @@ use harness::Stream;
 
 use crate::{
     plan::{
-        Action, Cluster, DiskFault, Endpoint, Key, Keys, Nanos, Node, On, Ratio, Release, Sides, SignedNanos,
+        Action, Cluster, DiskFault, Endpoint, General, Key, Keys, Nanos, Node, On, Ratio, Release, Sides, SignedNanos,
         builder::{one_of, restart},
     },
     situations::{
@@ -28,73 +28,78 @@ pub struct Kind {
 
 pub const KINDS: &[Kind] = &[
     shock("bounce", |focus, stream| {
-        one(Action::Bounce { node: focus.store(stream), keep: keep(stream), down: any_duration(stream) })
+        one(General::PowerLoss { node: focus.store(stream), keep: keep(stream), down: any_duration(stream) }.into())
     }),
     shock("bounce-any", |focus, stream| {
         let node = no_voter(focus, stream)?;
-        one(Action::Bounce { node, keep: keep(stream), down: Nanos::millis(stream.range(10..=2_000)) })
+        one(General::PowerLoss { node, keep: keep(stream), down: Nanos::millis(stream.range(10..=2_000)) }.into())
     }),
-    shock("crash", |focus, stream| one(Action::Crash { node: focus.store(stream), keep: keep(stream) })),
+    shock("crash", |focus, stream| one(General::Crash { node: focus.store(stream), keep: keep(stream) }.into())),
     shock("power-loss", faults::power_loss_at_file_event),
     shock("power-loss-after-a-conflict", faults::power_loss_after_a_conflict),
     shock("clock-step-and-restart", |focus, stream| {
         let node = focus.process(stream);
         let back = SignedNanos(-(Nanos::millis(stream.range(1_000..=60_000)).0 as i64));
-        let step = Action::Clock { node: node.clone(), drift_ppm: 0, wall_step: back };
-        let restart = Action::Bounce { node, keep: keep(stream), down: Nanos::millis(stream.range(1..=500)) };
+        let step = General::Clock { node: node.clone(), drift_ppm: 0, wall_step: back }.into();
+        let restart =
+            General::PowerLoss { node, keep: keep(stream), down: Nanos::millis(stream.range(1..=500)) }.into();
         let (one, other) = if stream.ratio(1, 2) { (step, restart) } else { (restart, step) };
         Some(vec![(Nanos::ZERO, one), (Nanos::millis(stream.range(0..=400)), other)].into())
     }),
     shock("stop", |focus, stream| {
         let node = focus.store(stream);
         let start = restart(&node, None);
-        Some(vec![(Nanos::ZERO, Action::Stop { node }), (Nanos::millis(stream.range(1_000..=4_000)), start)].into())
+        Some(
+            vec![(Nanos::ZERO, General::Stop { node }.into()), (Nanos::millis(stream.range(1_000..=4_000)), start)]
+                .into(),
+        )
     }),
     kind("pause", |focus, stream| {
-        one(Action::Pause { node: focus.process(stream), lasting: Some(fault_duration(stream)) })
+        one(General::Pause { node: focus.process(stream), lasting: Some(fault_duration(stream)) }.into())
     }),
     shock("partition", partition),
     shock("isolate", |focus, stream| {
-        one(Action::Isolate { node: focus.process(stream), lasting: Some(fault_duration(stream)) })
+        one(General::Isolate { node: focus.process(stream), lasting: Some(fault_duration(stream)) }.into())
     }),
     kind("clog", |focus, stream| {
         let (from, to) = focus.link(stream)?;
-        one(Action::Clog { from, to, lasting: Some(fault_duration(stream)) })
+        one(General::Cut { from, to, lasting: Some(fault_duration(stream)) }.into())
     }),
     kind("slow-link", |focus, stream| {
         let (from, to) = focus.link(stream)?;
-        one(Action::SlowLink {
+        one(General::SlowLink {
             from,
             to,
             delay: Nanos::millis(stream.range(5..=400)),
             lasting: Some(fault_duration(stream)),
-        })
+        }
+        .into())
     }),
     kind("lossy", |focus, stream| {
         let (from, to) = focus.link(stream)?;
         let mut share = |most| Ratio::percent(stream.range(0..=most) as u32);
         let (drop, duplicate, reorder) = (share(40), share(30), share(30));
-        one(Action::Lossy { from, to, drop, duplicate, reorder, lasting: Some(fault_duration(stream)) })
+        one(General::Lossy { from, to, drop, duplicate, reorder, lasting: Some(fault_duration(stream)) }.into())
     }),
     kind("reset-connections", |focus, stream| {
         let (node, other) = (focus.process(stream), focus.process(stream));
         let with = (stream.ratio(1, 2) && node != other).then(|| Endpoint::from(&other));
-        one(Action::ResetConnections { node, with })
+        one(General::Reset { node, with }.into())
     }),
     kind("forget-connections", |focus, stream| {
         let (node, other) = (focus.process(stream), focus.process(stream));
         let with = (stream.ratio(1, 2) && node != other).then(|| Endpoint::from(&other));
-        one(Action::ForgetConnections { node, with })
+        one(General::Forget { node, with }.into())
     }),
     kind("clock-drift", |focus, stream| {
         // Leases are safe with up to this drift.
         let drift_ppm = stream.range(0..=90_000) as i64 - 45_000;
-        one(Action::Clock { node: focus.store(stream), drift_ppm, wall_step: SignedNanos(0) })
+        one(General::Clock { node: focus.store(stream), drift_ppm, wall_step: SignedNanos(0) }.into())
     }),
     kind("clock-step", |focus, stream| {
         let step = Nanos::millis(stream.range(1..=60_000)).0 as i64;
         let wall_step = SignedNanos(if stream.ratio(1, 2) { step } else { -step });
-        one(Action::Clock { node: focus.process(stream), drift_ppm: 0, wall_step })
+        one(General::Clock { node: focus.process(stream), drift_ppm: 0, wall_step }.into())
     }),
     kind("disk-stall", |focus, stream| {
         let delay = Some(Nanos::millis(stream.range(1..=500)));
@@ -104,22 +109,22 @@ pub const KINDS: &[Kind] = &[
     kind("short-read", |focus, stream| disk(focus, stream, DiskFault::ShortRead, None)),
     kind("rot", |focus, stream| {
         let (node, path, lasting) = (focus.store(stream), Some("snap/gen_*".to_owned()), Some(Nanos::secs(4)));
-        one(Action::DiskFault { node, kind: DiskFault::Rot, path, count: None, delay: None, lasting })
+        one(General::DiskFault { node, kind: DiskFault::Rot, path, count: None, delay: None, lasting }.into())
     }),
     shock("write-eio", |focus, stream| disk(focus, stream, DiskFault::WriteEio, None)),
     shock("sync-eio", |focus, stream| disk(focus, stream, DiskFault::SyncEio, None)),
     shock("name-eio", |focus, stream| disk(focus, stream, DiskFault::NameEio, None)),
     shock("enospc", |focus, stream| disk(focus, stream, DiskFault::NoSpace, None)),
     kind("unreadable-stats", |focus, stream| {
-        one(Action::UnreadableStats { node: focus.store(stream), lasting: Some(fault_duration(stream)) })
+        one(General::UnreadableStats { node: focus.store(stream), lasting: Some(fault_duration(stream)) }.into())
     }),
     kind("replaced-while-held", narrow::replaced_while_held),
     shock("damaged-file", narrow::damaged_file),
     kind("damaged-snapshots", narrow::damaged_snapshots),
     kind("hang-disk", |focus, stream| {
-        one(Action::HangDisk { node: focus.process(stream), lasting: Some(fault_duration(stream)) })
+        one(General::HangDisk { node: focus.process(stream), lasting: Some(fault_duration(stream)) }.into())
     }),
-    kind("lift", |_, _| one(Action::Lift { node: None })),
+    kind("lift", |_, _| one(General::Lift { node: None }.into())),
     kind("failpoint", failpoints::temporary),
     kind("fall-behind", faults::fall_behind),
     shock("lead-and-lose", faults::lead_and_fail),
@@ -153,7 +158,7 @@ pub const KINDS: &[Kind] = &[
     shock("two-power-losses", faults::two_power_losses),
     shock("flap", faults::repeated_crashes),
     kind("wander", commands::repeated_transfers),
-    kind("heal", |_, _| one(Action::Heal {})),
+    kind("heal", |_, _| one(General::Heal {}.into())),
     kind("split", |focus, stream| one(Action::Split { key: focus.border(stream) })),
     kind("batch-split", |focus, stream| {
         let mut keys: Vec<Key> = (0..stream.range(2..=4)).map(|_| focus.border(stream)).collect();
@@ -278,20 +283,20 @@ fn partition(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
         return None;
     }
     faults::add_clients(focus, &mut sides, stream);
-    one(Action::Partition { sides: Sides(sides), symmetric: stream.ratio(2, 3), lasting: Some(fault_duration(stream)) })
+    one(General::Partition {
+        sides: Sides(sides),
+        symmetric: stream.ratio(2, 3),
+        lasting: Some(fault_duration(stream)),
+    }
+    .into())
 }
 
 /// Without a path, nearly every fault hits the raft log, which has most of the calls. Other files are written
 /// seldom and briefly, so half of their faults begin when such a file is created.
 fn disk(focus: &Focus<'_>, stream: &mut Stream, kind: DiskFault, delay: Option<Nanos>) -> Option<StepGroup> {
     let (node, count, lasting) = (focus.store(stream), Some(stream.range(1..=10)), Some(fault_duration(stream)));
-    let fault = |path: Option<&str>| Action::DiskFault {
-        node: node.clone(),
-        kind,
-        path: path.map(str::to_owned),
-        count,
-        delay,
-        lasting,
+    let fault = |path: Option<&str>| {
+        General::DiskFault { node: node.clone(), kind, path: path.map(str::to_owned), count, delay, lasting }.into()
     };
     let files = one_of(stream, &faults::FILES);
     match stream.below(3) {

@@ -18,7 +18,7 @@ use sorted_vector_map::SortedVectorMap;
 use super::{ScheduledGroup, topology::TopologyChange};
 use crate::{
     budget::Losses,
-    plan::{Action, Nanos, Node, Plan, Sides, knobs},
+    plan::{Action, General, Nanos, Node, Plan, Sides, knobs},
     situations::step_group::Start,
 };
 
@@ -119,12 +119,13 @@ fn changes_membership(action: &Action) -> bool {
 
 /// A store without others cannot be cut off from them.
 fn separates_something(action: &Action) -> bool {
-    !matches!(action, Action::Partition { sides: Sides(sides), .. } if sides.iter().any(Vec::is_empty))
+    !matches!(action, Action::General(General::Partition { sides: Sides(sides), .. }) if sides.iter().any(Vec::is_empty))
 }
 
 /// Removes all groups that wait for facts or begin too close to the restore.
 fn isolate_restore(groups: &mut Vec<ScheduledGroup>) {
-    let restores = |group: &ScheduledGroup| group.group.actions().any(|action| *action == Action::Restore {});
+    let restores =
+        |group: &ScheduledGroup| group.group.actions().any(|action| *action == Action::General(General::Restore {}));
     let restore = groups.iter().find(|group| restores(group)).map(|group| group.start.clone());
     let (before, after) = AROUND_RESTORE;
     groups.retain(|group| match (&group.start, &restore) {
@@ -136,9 +137,12 @@ fn isolate_restore(groups: &mut Vec<ScheduledGroup>) {
 
 /// The store that may stop because of a fault of its disk.
 fn stopped_by(action: &Action) -> Option<&Node> {
+    use crate::plan::DiskFault::{NameEio, NoSpace, ReadEio, SyncEio, WriteEio};
     match action {
-        Action::DiskFault { node, kind, .. } if kind.stops_store() => Some(node),
-        Action::DamageFile { node, .. } => Some(node),
+        Action::General(General::DiskFault {
+            node, kind: ReadEio | WriteEio | SyncEio | NameEio | NoSpace, ..
+        }) => Some(node),
+        Action::General(General::DamageFile { node, .. }) => Some(node),
         _ => None,
     }
 }

@@ -17,7 +17,7 @@ use self::commands::{COMMANDS, Command, Regions};
 use super::NAME;
 use crate::{
     plan::{
-        Action, Cluster, Nanos, Node, Nodes, On, Plan, PlanBuilder, Release, Setup, When,
+        Action, Cluster, General, Nanos, Node, Nodes, On, Plan, PlanBuilder, Release, Setup, When,
         builder::{one_of, restart},
         knobs,
     },
@@ -164,7 +164,7 @@ struct Chain {
 
 impl ShortPlan {
     fn begin(&mut self) {
-        self.chain.last = self.builder.at(Nanos::ZERO, Action::Note {});
+        self.chain.last = self.builder.at(Nanos::ZERO, General::Note {}.into());
         let has_table = self.builder.plan.setup.cluster.tiflash > 0;
         if has_table {
             self.then(Action::SetTiflashReplica { table: 1, start: None, end: None, count: 1 });
@@ -202,7 +202,7 @@ impl ShortPlan {
             if matches!(next, Move::Return | Move::ReturnInSilence) && is_last && self.change == Change::Wipe {
                 let node = if laggard == Laggard::Pd { self.other_store() } else { self.chain.laggard.clone() };
                 self.end_lag();
-                self.then(Action::Wipe { node });
+                self.then(General::Wipe { node }.into());
                 return self.add(Move::WriteFew);
             }
             if next == Move::Return && is_lag && laggard != Laggard::Pd && self.stream.ratio(2, 3) {
@@ -241,18 +241,18 @@ impl ShortPlan {
             }
             Move::Idle => {
                 let time = one_of(&mut self.stream, &[1, 1, 3, 12]);
-                self.then(Action::PauseClients { lasting: Some(Nanos::secs(time)) });
+                self.then(General::PauseClients { lasting: Some(Nanos::secs(time)) }.into());
                 self.wait(Nanos::secs(time));
             }
             Move::Return => self.end_lag(),
             Move::ReturnInSilence => {
                 self.end_lag();
-                self.then(Action::PauseClients { lasting: Some(Nanos::secs(2)) });
+                self.then(General::PauseClients { lasting: Some(Nanos::secs(2)) }.into());
                 self.wait(Nanos::secs(1));
             }
             Move::Restart => {
                 let (node, keep) = (self.chain.laggard.clone(), keep(&mut self.stream));
-                self.then(Action::Bounce { node, keep, down: Nanos::millis(10) });
+                self.then(General::PowerLoss { node, keep, down: Nanos::millis(10) }.into());
             }
             Move::Check => {
                 self.wait(Nanos::millis(500));
@@ -272,7 +272,7 @@ impl ShortPlan {
     /// Returns the number of a step that happens now, from which other steps can branch off.
     fn fork(&mut self) -> u64 {
         if self.chain.wait > Nanos::ZERO {
-            self.then(Action::Note {});
+            self.then(General::Note {}.into());
         }
         self.chain.last
     }
@@ -359,7 +359,7 @@ impl ShortPlan {
             lost.push(Cluster::tiflash(self.stream.range(1..=2)));
         }
         lost.sort();
-        lost.iter().for_each(|node| self.then(Action::Lose { node: node.clone() }));
+        lost.iter().for_each(|node| self.then(General::Lose { node: node.clone() }.into()));
         self.end_lag();
         if self.stream.ratio(2, 3) {
             let fault = self.brief_fault();

@@ -7,7 +7,7 @@ use harness::{Stream, System as _};
 
 use crate::{
     Store,
-    plan::{Action, Cluster, Nanos, Node, On},
+    plan::{Action, Cluster, General, Nanos, Node, On},
     sim_env::runner::random::{Target, declared_targets},
     situations::{
         facts::nth,
@@ -42,9 +42,9 @@ impl Targets {
         let on = On { nth: nth(&on.fact, stream), ..on.clone().by(&node) };
         let lasting = fault_duration(stream);
         let fault = match stream.below(4) {
-            0 => Action::Pause { node, lasting: Some(lasting) },
+            0 => General::Pause { node, lasting: Some(lasting) }.into(),
             1 if !is_of_pd => cut_off(focus, &node, lasting, stream),
-            _ => Action::Bounce { node, keep: keep(stream), down: any_duration(stream) },
+            _ => General::PowerLoss { node, keep: keep(stream), down: any_duration(stream) }.into(),
         };
         (on, fault)
     }

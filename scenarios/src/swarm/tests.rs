@@ -11,7 +11,7 @@ use super::*;
 use crate::{
     Store,
     budget::Excess,
-    plan::{Action, Knobs, Nanos, knobs},
+    plan::{Action, General, Knobs, Nanos, knobs},
     situations::{facts, failpoints::POINTS_ONLY_WAIT},
 };
 
@@ -51,7 +51,7 @@ fn every_kind_of_step_occurs_or_is_excluded() {
 fn every_disk_fault_occurs_or_is_excluded() {
     let mut known = BTreeSet::new();
     for step in (0..300).flat_map(|seed| long_plan(seed).steps) {
-        if let Action::DiskFault { kind, .. } = step.action {
+        if let Action::General(General::DiskFault { kind, .. }) = step.action {
             known.insert(kind.as_str());
         }
     }
@@ -81,7 +81,7 @@ fn every_failpoint_and_every_release_occurs() {
         let plan = long_plan(seed);
         releases.insert(plan.setup.cluster.release.as_str().to_owned());
         for step in plan.steps {
-            if let Action::Failpoint { site, .. } = step.action {
+            if let Action::General(General::Failpoint { site, .. }) = step.action {
                 sites.insert(site.as_str().to_owned());
             }
         }
@@ -105,7 +105,7 @@ fn plans_stay_within_the_fault_budget() {
     let mut lossy = 0;
     for plan in (0..1_000).map(generate) {
         assert!(Excess::of(&plan).is_none(), "seed {}: {:?}", plan.seed, Excess::of(&plan));
-        lossy += u64::from(plan.steps.iter().any(|step| matches!(step.action, Action::Lose { .. })));
+        lossy += u64::from(plan.steps.iter().any(|step| matches!(step.action, Action::General(General::Lose { .. }))));
     }
     assert!(lossy > 50, "{lossy}");
 }

@@ -9,7 +9,7 @@ use harness::Stream;
 use super::{ScheduledGroup, schedule::Schedule, theme::Theme};
 use crate::{
     plan::{
-        Action, Cluster, Nanos, Node, On, Plan, PlanBuilder,
+        Cluster, General, Nanos, Node, On, Plan, PlanBuilder,
         builder::{one_of, restart},
     },
     situations::{
@@ -175,8 +175,8 @@ pub(super) fn groups(
             Upgrade => (between(stream, 200, 2_000), releases::upgrade(plan, stream)),
             Drain => (schedule.draw_change(stream), stores::drain(plan, stream)),
             Tombstone => (schedule.draw_change(stream), stores::tombstone(plan, stream)),
-            Wipe => (schedule.draw_start(stream), one(Action::Wipe { node: any_store(plan, stream) })),
-            Lose => (schedule.draw_start(stream), one(Action::Lose { node: any_store(plan, stream) })),
+            Wipe => (schedule.draw_start(stream), one(General::Wipe { node: any_store(plan, stream) }.into())),
+            Lose => (schedule.draw_start(stream), one(General::Lose { node: any_store(plan, stream) }.into())),
             Recover => {
                 // If a new store joins, all others may be lost after it has received data.
                 let quarters = if holds_snapshots { 3 } else { 1 };
@@ -203,7 +203,7 @@ pub(super) fn groups(
             Restore => {
                 // The situations of a theme need time before the restore.
                 let least = if schedule.is_undisturbed { last_ms - 500 } else { 1_000 };
-                (between(stream, least, last_ms), one(Action::Restore {}))
+                (between(stream, least, last_ms), one(General::Restore {}.into()))
             }
         };
         let mut group = match change {

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// How long a disk call stalls, and how long a filter delays a message, if the plan does not say.
-const STALL: Nanos = Nanos::millis(500);
+pub const STALL: Nanos = Nanos::millis(500);
 
 /// How long a `lossy` step delays a frame, so that later ones overtake it.
 const REORDER_DELAY: Duration = Duration::from_millis(20);

@@ -5,7 +5,8 @@ use sorted_vector_map::SortedVectorMap;
 
 use crate::{
     event::{Body, Event, NodeId, SimulatorEvent},
-    plan::{Action, Cluster, DiskFault, FilterAction, Nanos, Plan, Sides, knobs},
+    plan::{Action, Cluster, DiskFault, FilterAction, General, Nanos, Plan, Sides, knobs},
+    sim_env::runner,
 };
 
 /// The longest pause between two attempts to connect, and the time for the attempt.
@@ -66,7 +67,7 @@ impl Health {
         let actions = || plan.steps.iter().map(|step| &step.action);
         let cluster = &plan.setup.cluster;
         let is_clean = |action: &Action| match action {
-            Action::Partition { sides: Sides(sides), symmetric, .. } => {
+            Action::General(General::Partition { sides: Sides(sides), symmetric, .. }) => {
                 let has_side = |store| sides.iter().flatten().any(|end| end.as_str() == Cluster::store(store).as_str());
                 *symmetric && (1..=cluster.stores + cluster.spare).all(has_side)
             }
@@ -183,10 +184,12 @@ impl Faults {
 /// The delay that a step gives each call or frame.
 fn delay_ns(action: &Action) -> u64 {
     match action {
-        Action::SlowLink { delay, .. } => delay.0,
-        Action::DiskFault { kind: DiskFault::Stall, delay, .. } => delay.unwrap_or(Nanos::secs(1)).0,
-        Action::Filter { action: FilterAction::Delay, delay, .. } => delay.unwrap_or(FilterAction::DELAY).0,
-        Action::Failpoint { action, .. } => action.as_str().split('(').skip(1).map(argument_ns).max().unwrap_or(0),
+        Action::General(General::SlowLink { delay, .. }) => delay.0,
+        Action::General(General::DiskFault { kind: DiskFault::Stall, delay, .. }) => delay.unwrap_or(Nanos::secs(1)).0,
+        Action::Filter { action: FilterAction::Delay, delay, .. } => delay.unwrap_or(runner::STALL).0,
+        Action::General(General::Failpoint { action, .. }) => {
+            action.as_str().split('(').skip(1).map(argument_ns).max().unwrap_or(0)
+        }
         _ => 0,
     }
 }

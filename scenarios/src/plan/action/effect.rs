@@ -4,7 +4,7 @@ use std::slice;
 
 use harness::plan::Node;
 
-use super::Action;
+use super::{Action, General};
 
 /// How a step affects the cluster. Other modules ask for the effect and never list kinds of steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,26 +70,29 @@ impl Blocker {
 impl Action {
     /// Whether the step is a fault, and not a command, a note or the end of a fault.
     pub fn is_fault(&self) -> bool {
-        let ends_fault = matches!(self, Self::Heal {} | Self::Lift { .. } | Self::Resume { .. } | Self::Restart { .. });
-        let is_harmless = matches!(
-            self,
-            Self::Note {} | Self::Settle {} | Self::PauseClients { .. } | Self::Expect {} | Self::Forbid {}
-        );
-        self.effect().actor == Actor::Simulator && !ends_fault && !is_harmless
+        match self {
+            Self::General(action) => action.is_fault(),
+            Self::Restart { .. } => false,
+            _ => self.effect().actor == Actor::Simulator,
+        }
     }
 
     /// How the step can keep a process from working or from reaching another, until a later step ends that.
     pub(crate) fn blocker(&self) -> Option<Blocker> {
-        Some(match self {
-            Self::Pause { lasting: None, .. } => Blocker::Pause,
-            Self::Partition { lasting: None, .. } | Self::Isolate { lasting: None, .. } => Blocker::Partition,
-            Self::Clog { lasting: None, .. } => Blocker::Cut,
-            Self::SlowLink { lasting: None, .. } => Blocker::SlowLink,
-            Self::Lossy { lasting: None, .. } => Blocker::Lossy,
-            Self::Filter { lasting: None, count: None, .. } => Blocker::Filter,
-            Self::HoldTask { lasting: None, .. } => Blocker::HeldTask,
-            Self::DiskFault { lasting: None, count: None, .. } => Blocker::DiskFault,
-            Self::HangDisk { lasting: None, .. } => Blocker::HungDisk,
+        let action = match self {
+            Self::General(action) => action,
+            Self::Filter { lasting: None, count: None, .. } => return Some(Blocker::Filter),
+            _ => return None,
+        };
+        Some(match action {
+            General::Pause { lasting: None, .. } => Blocker::Pause,
+            General::Partition { lasting: None, .. } | General::Isolate { lasting: None, .. } => Blocker::Partition,
+            General::Cut { lasting: None, .. } => Blocker::Cut,
+            General::SlowLink { lasting: None, .. } => Blocker::SlowLink,
+            General::Lossy { lasting: None, .. } => Blocker::Lossy,
+            General::HoldTask { lasting: None, .. } => Blocker::HeldTask,
+            General::DiskFault { lasting: None, count: None, .. } => Blocker::DiskFault,
+            General::HangDisk { lasting: None, .. } => Blocker::HungDisk,
             _ => return None,
         })
     }
@@ -98,7 +101,9 @@ impl Action {
     pub(crate) fn is_expectation(&self) -> bool {
         match self {
             Self::Write { deadline, .. } | Self::Read { deadline, .. } => deadline.is_some(),
-            other => matches!(other, Self::Expect {} | Self::Forbid {} | Self::ExpectLeader { .. }),
+            other => {
+                matches!(other, Self::General(General::Expect {} | General::Forbid {}) | Self::ExpectLeader { .. })
+            }
         }
     }
 
@@ -111,40 +116,17 @@ impl Action {
         let operator = |node| on(Actor::Operator, slice::from_ref(node));
         let region = on(Actor::Operator, &[]);
         match self {
-            Self::Crash { node, .. } | Self::Bounce { node, .. } | Self::Stop { node } => {
-                Effect { change: Some(Stop), ..simulator(node) }
+            Self::General(action) => {
+                let change = match action {
+                    General::Crash { .. } | General::PowerLoss { .. } | General::Stop { .. } => Some(Stop),
+                    General::Wipe { .. } => Some(Replace),
+                    General::Lose { .. } => Some(Lose),
+                    _ => None,
+                };
+                Effect { change, ..action.node().map_or(on(Actor::Simulator, &[]), simulator) }
             }
             Self::Restart { node, .. } => Effect { change: Some(Start), ..simulator(node) },
-            Self::Wipe { node } => Effect { change: Some(Replace), ..simulator(node) },
-            Self::Lose { node } => Effect { change: Some(Lose), ..simulator(node) },
-            Self::Pause { node, .. }
-            | Self::Resume { node }
-            | Self::Isolate { node, .. }
-            | Self::ResetConnections { node, .. }
-            | Self::ForgetConnections { node, .. }
-            | Self::Clock { node, .. }
-            | Self::HoldTask { node, .. }
-            | Self::DiskFault { node, .. }
-            | Self::HangDisk { node, .. }
-            | Self::DamageFile { node, .. }
-            | Self::UnreadableStats { node, .. }
-            | Self::RemoveFiles { node, .. }
-            | Self::Failpoint { node, .. } => simulator(node),
-            Self::Restore {}
-            | Self::Upgrade { .. }
-            | Self::Partition { .. }
-            | Self::Clog { .. }
-            | Self::SlowLink { .. }
-            | Self::Lossy { .. }
-            | Self::Filter { .. }
-            | Self::DamageSnapshot { .. }
-            | Self::Lift { .. }
-            | Self::Note {}
-            | Self::Settle {}
-            | Self::PauseClients { .. }
-            | Self::Expect {}
-            | Self::Forbid {}
-            | Self::Heal {} => on(Actor::Simulator, &[]),
+            Self::Upgrade { .. } | Self::Filter { .. } | Self::DamageSnapshot { .. } => on(Actor::Simulator, &[]),
 
             Self::TombstoneStore { node } => Effect { change: Some(Lose), ..operator(node) },
             Self::RemoveStore { node, .. } => Effect { change: Some(Drain), ..operator(node) },

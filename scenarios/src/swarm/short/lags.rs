@@ -5,7 +5,7 @@ use harness::shapes::{Move, Operation, Recipient};
 use super::{EVENT_WITHIN, REPORTER, ShortPlan, commands::SNAPSHOT_TASKS};
 use crate::{
     plan::{
-        Action, Cluster, Endpoint, FilterAction, MessageKind, Nanos, Node, Release, Sides, Task,
+        Action, Cluster, Endpoint, FilterAction, General, MessageKind, Nanos, Node, Release, Sides, Task,
         builder::{one_of, restart},
     },
     situations::{
@@ -28,25 +28,25 @@ impl ShortPlan {
         let is_pd = node.as_str() == Cluster::PD;
         let others = self.other_stores().into_iter().chain(self.spare());
         let (own, others) = (vec![Endpoint::from(&node)], others.map(|store| Endpoint::from(&store)).collect());
-        let apart = |sides, symmetric| Action::Partition { sides: Sides(sides), symmetric, lasting: None };
-        let hold = |task| Action::HoldTask { node: node.clone(), task, lasting: None };
+        let apart = |sides, symmetric| General::Partition { sides: Sides(sides), symmetric, lasting: None }.into();
+        let hold = |task: Task| General::HoldTask { node: node.clone(), task: task.to_string(), lasting: None }.into();
         // No command works unless clients reach the placement driver, so mostly only the stores lose it.
         let way = if is_pd && !self.stream.ratio(1, 4) { 1 + way % 3 } else { way };
         let fault = match way {
-            0 => Action::Isolate { node, lasting: None },
+            0 => General::Isolate { node, lasting: None }.into(),
             1 => apart(vec![own, others], true),
             2 => apart(vec![own, others], false),
             3 => apart(vec![others, own], false),
-            4 => Action::Pause { node, lasting: None },
-            5 => Action::Crash { node, keep: keep(&mut self.stream) },
-            6 => Action::Stop { node },
-            7 => Action::HangDisk { node, lasting: None },
-            _ if is_pd => Action::Pause { node, lasting: None },
+            4 => General::Pause { node, lasting: None }.into(),
+            5 => General::Crash { node, keep: keep(&mut self.stream) }.into(),
+            6 => General::Stop { node }.into(),
+            7 => General::HangDisk { node, lasting: None }.into(),
+            _ if is_pd => General::Pause { node, lasting: None }.into(),
             8 => hold(Task::Apply),
             9 => hold(one_of(&mut self.stream, &[Task::LogWriter, Task::RaftLoop])),
             _ => self.filter(FilterAction::Drop, MessageKind::Append, None, Some(node)),
         };
-        self.chain.is_down = matches!(fault, Action::Crash { .. } | Action::Stop { .. });
+        self.chain.is_down = matches!(fault, Action::General(General::Crash { .. } | General::Stop { .. }));
         self.chain.is_lagging = true;
         self.then(fault);
     }
@@ -56,12 +56,12 @@ impl ShortPlan {
         let command = self.commands[operation.kind];
         let is_aimed = self.chain.laggard.as_str() == Cluster::PD || self.stream.ratio(2, 3);
         let node = if is_aimed { Node::new(REPORTER) } else { self.chain.laggard.clone() };
-        let hold = |task| Action::HoldTask { node: node.clone(), task, lasting: None };
+        let hold = |task: Task| General::HoldTask { node: node.clone(), task: task.to_string(), lasting: None }.into();
         let fault = match way {
             0 => hold(Task::Apply),
             1 => hold(Task::LogWriter),
             2 => hold(self.stream.pick(command.tasks).copied().unwrap_or(Task::RaftLoop)),
-            3 => Action::HangDisk { node, lasting: None },
+            3 => General::HangDisk { node, lasting: None }.into(),
             4 => self.filter(FilterAction::Hold, MessageKind::Append, None, Some(node)),
             5 => self.filter(FilterAction::Hold, MessageKind::Any, None, Some(node)),
             _ => self.filter(FilterAction::Hold, MessageKind::Any, Some(node), None),
@@ -90,7 +90,7 @@ impl ShortPlan {
         let key = self.regions.key();
         self.then(Action::CompactLog { node: role("leader", &key), key: Some(key) });
         let (task, time) = (one_of(&mut self.stream, SNAPSHOT_TASKS), Nanos::millis(self.stream.range(100..=1_500)));
-        let hold = Action::HoldTask { node: Node::new(REPORTER), task, lasting: Some(time) };
+        let hold = General::HoldTask { node: Node::new(REPORTER), task: task.to_string(), lasting: Some(time) }.into();
         let fault = if self.stream.ratio(1, 2) { hold } else { self.brief_fault() };
         self.on_event(effects::SNAPSHOT, SNAPSHOT_WITHIN, fault);
         self.end_lag();
@@ -102,7 +102,7 @@ impl ShortPlan {
     }
 
     pub(super) fn end_lag(&mut self) {
-        self.then(Action::Heal {});
+        self.then(General::Heal {}.into());
         let node = self.chain.laggard.clone();
         let release = self.releases.last().filter(|_| self.chain.has_missed_release).map(|it| Release::new(it.name));
         // The store may first run beside the others as its old release.
@@ -127,11 +127,11 @@ impl ShortPlan {
     pub(super) fn brief_fault(&mut self) -> Action {
         let (node, time) = (Node::new(REPORTER), Nanos::millis(one_of(&mut self.stream, &[10, 200, 1_500])));
         match self.stream.below(5) {
-            0 => Action::Pause { node, lasting: Some(time) },
-            1 => Action::Isolate { node, lasting: Some(time) },
-            2 if self.stream.ratio(1, 3) => Action::ForgetConnections { node, with: None },
-            2 => Action::ResetConnections { node, with: None },
-            _ => Action::Bounce { node, keep: keep(&mut self.stream), down: time },
+            0 => General::Pause { node, lasting: Some(time) }.into(),
+            1 => General::Isolate { node, lasting: Some(time) }.into(),
+            2 if self.stream.ratio(1, 3) => General::Forget { node, with: None }.into(),
+            2 => General::Reset { node, with: None }.into(),
+            _ => General::PowerLoss { node, keep: keep(&mut self.stream), down: time }.into(),
         }
     }
 

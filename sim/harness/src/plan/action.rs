@@ -78,6 +78,25 @@ pub struct KindField {
     pub default: Option<fn() -> String>,
 }
 
+/// Returns the kinds of `general` that `without` does not name, followed by those of `own`.
+pub const fn merge_kinds<const COUNT: usize>(general: &[Kind], without: &[&str], own: &[Kind]) -> [Kind; COUNT] {
+    let mut merged = [own[0]; COUNT];
+    let (mut count, mut position) = (0, 0);
+    while position < general.len() {
+        let mut excluded = 0;
+        while excluded < without.len() && !without[excluded].eq_ignore_ascii_case(general[position].name) {
+            excluded += 1;
+        }
+        if excluded == without.len() {
+            merged[count] = general[position];
+            count += 1;
+        }
+        position += 1;
+    }
+    merged.split_at_mut(count).1.copy_from_slice(own);
+    merged
+}
+
 /// Appends `, key = value` to a step that is being printed.
 pub fn write_field(key: &str, value: &impl Field, out: &mut String) {
     out.push_str(", ");
@@ -148,9 +167,12 @@ macro_rules! write_action_field {
 ///     }
 /// }
 /// ```
+///
+/// A first line such as `wraps sim::runner::Action, without ["admin"];` adds the variant `General`, which has the kinds
+/// of that enum except for those in the list.
 #[macro_export]
 macro_rules! actions {
-    ($(
+    ($(wraps $general:ty, without $without:expr;)? $(
         #[doc = $doc:literal]
         $variant:ident $name:literal, $example:literal {
             $(#[doc = $field_doc:literal] $field:ident $key:literal: $type:ty $(= $default:expr)?,)*
@@ -159,25 +181,48 @@ macro_rules! actions {
         /// The action of a step, with its fields.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Action {
+            $(
+                /// A step that other systems have too.
+                General($general),
+            )?
             $(#[doc = $doc] $variant { $(#[doc = $field_doc] $field: $type,)* },)*
         }
 
+        $(impl From<$general> for Action {
+            fn from(action: $general) -> Self {
+                Self::General(action)
+            }
+        })?
+
+        #[allow(unreachable_patterns, reason = "the wrapped enum takes all other kinds")]
         #[allow(unused_variables, unused_mut, reason = "some kinds have no field, or none with a default")]
         impl $crate::plan::Action for Action {
-            const KINDS: &'static [$crate::plan::Kind] = &[$($crate::plan::Kind {
-                name: $name,
-                doc: $doc,
-                example: $example,
-                fields: &[$($crate::plan::KindField {
-                    name: $key,
-                    unit: <$type as $crate::plan::Field>::UNIT,
-                    doc: $field_doc,
-                    default: $crate::action_field_default!($type $(, $default)?),
-                },)*],
-            },)*];
+            const KINDS: &'static [$crate::plan::Kind] = {
+                const OWN: &[$crate::plan::Kind] = &[$($crate::plan::Kind {
+                    name: $name,
+                    doc: $doc,
+                    example: $example,
+                    fields: &[$($crate::plan::KindField {
+                        name: $key,
+                        unit: <$type as $crate::plan::Field>::UNIT,
+                        doc: $field_doc,
+                        default: $crate::action_field_default!($type $(, $default)?),
+                    },)*],
+                },)*];
+                let kinds = OWN;
+                $(
+                    const GENERAL: &[$crate::plan::Kind] = <$general as $crate::plan::Action>::KINDS;
+                    const COUNT: usize = GENERAL.len() - $without.len() + OWN.len();
+                    let kinds = const { &$crate::plan::action::merge_kinds::<COUNT>(GENERAL, &$without, OWN) };
+                )?
+                kinds
+            };
 
             fn kind(&self) -> &'static str {
-                match self { $(Self::$variant { .. } => $name,)* }
+                match self {
+                    $(Self::General(action) => <$general as $crate::plan::Action>::kind(action),)?
+                    $(Self::$variant { .. } => $name,)*
+                }
             }
 
             fn read(
@@ -188,19 +233,25 @@ macro_rules! actions {
                     $($name => Ok(Self::$variant {
                         $($field: $crate::read_action_field!(fields, $key, $type, $example $(, $default)?),)*
                     }),)*
+                    $(_ => <$general as $crate::plan::Action>::read(kind, fields).map(Self::General),)?
                     other => unreachable!("the table has no kind of step {other}"),
                 }
             }
 
             fn write(&self, out: &mut String) {
-                match self { $(Self::$variant { $($field,)* } => {
+                match self { $(Self::General(action) => <$general as $crate::plan::Action>::write(action, out),)?
+                $(Self::$variant { $($field,)* } => {
                     $($crate::write_action_field!(out, $field, $key, $type $(, $default)?);)*
                 })* }
             }
 
             fn plainer(&self) -> Vec<(&'static str, Self)> {
                 let mut plainer = Vec::new();
-                match self { $(Self::$variant { .. } => {
+                match self { $(Self::General(action) => {
+                    let variants = <$general as $crate::plan::Action>::plainer(action).into_iter();
+                    plainer.extend(variants.map(|(key, action)| (key, action.into())));
+                },)?
+                $(Self::$variant { .. } => {
                     $($(
                         let default: $type = $default;
                         let mut action = self.clone();
@@ -217,7 +268,11 @@ macro_rules! actions {
 
             fn simpler(&self) -> Vec<(String, Self)> {
                 let mut simpler = Vec::new();
-                match self { $(Self::$variant { $($field,)* } => {
+                match self { $(Self::General(action) => {
+                    let variants = <$general as $crate::plan::Action>::simpler(action).into_iter();
+                    simpler.extend(variants.map(|(description, action)| (description, action.into())));
+                },)?
+                $(Self::$variant { $($field,)* } => {
                     $(for (description, value) in $crate::plan::Field::simpler($field) {
                         let mut action = self.clone();
                         if let Self::$variant { $field, .. } = &mut action {
@@ -230,13 +285,15 @@ macro_rules! actions {
             }
 
             fn each_time(&mut self, change: &mut dyn FnMut(&mut $crate::plan::Nanos)) {
-                match self { $(Self::$variant { $($field,)* } => {
+                match self { $(Self::General(action) => <$general as $crate::plan::Action>::each_time(action, change),)?
+                $(Self::$variant { $($field,)* } => {
                     $($crate::plan::Field::each_time($field, change);)*
                 })* }
             }
 
             fn each_process(&mut self, change: &mut dyn FnMut(&mut String)) {
-                match self { $(Self::$variant { $($field,)* } => {
+                match self { $(Self::General(action) => <$general as $crate::plan::Action>::each_process(action, change),)?
+                $(Self::$variant { $($field,)* } => {
                     $($crate::plan::Field::each_process($field, change);)*
                 })* }
             }
@@ -246,6 +303,7 @@ macro_rules! actions {
             fn draw(kind: &$crate::plan::Kind, draw: &mut $crate::plan::vocabulary::Draw<'_>) -> Self {
                 match kind.name {
                     $($name => Self::$variant { $($field: <$type as $crate::plan::Field>::draw(draw),)* },)*
+                    $(_ => Self::General(<$general as $crate::plan::Action>::draw(kind, draw)),)?
                     other => unreachable!("the table has no kind of step {other}"),
                 }
             }
