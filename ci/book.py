@@ -23,8 +23,6 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 SUMMARY = DOCS / "SUMMARY.md"
-# These pages only point to their successors, so that old links keep working. They are not chapters.
-MOVED = [DOCS / name for name in ("compose-rules.md", "operator-rules.md", "speed.md", "system-rules.md")]
 NO_MDBOOK = 3
 
 FENCE = r"^ *```.*?^ *```$"
@@ -53,7 +51,7 @@ def main() -> int:
 
 def check_sources() -> Iterator[str]:
     """Checks the links of all Markdown files as a forge resolves them."""
-    for page in sorted(set(DOCS.glob("*.md")) - {SUMMARY, *MOVED, *chapters()}):
+    for page in sorted(set(DOCS.glob("*.md")) - {SUMMARY, *chapters()}):
         yield f"{page.relative_to(ROOT)}: the page is not in the book; add it to docs/SUMMARY.md"
     for page in markdown_files():
         text = page.read_text(encoding="utf-8")
