@@ -18,48 +18,7 @@ use tokio::sync::oneshot;
 pub use operator::{AdminClient, AdminCommand, Latencies, Unanswered, ValueBytes};
 pub(crate) use roles::ROLES;
 
-use crate::{
-    Store,
-    cluster::{Cluster, operator_waits},
-    event::NodeId,
-    plan::Action,
-    run::phases,
-    sim_env::{
-        ActiveFault, Actor, ProcessId, Rule, Runner, Steps,
-        runner::{self, Hooks, Lasting},
-    },
-};
-
-/// Carries out the actions of a plan. It remains for released programs, and forwards to the runner.
-pub struct Nemesis(runner::Nemesis<Store>);
-
-impl Nemesis {
-    /// The nemesis of a cluster.
-    pub fn new(cluster: Arc<Cluster>, admin: AdminClient) -> Self {
-        Self(runner::Nemesis::new(StoreHooks::new(cluster, admin)))
-    }
-}
-
-impl Actor<Store> for Nemesis {
-    fn act(&self, action: &Action, steps: &Steps) -> Lasting {
-        self.0.act(action, steps)
-    }
-
-    fn process(&self, action: &Action) -> Option<ProcessId> {
-        self.0.process(action)
-    }
-
-    fn sufferers(&self, action: &Action) -> Vec<ProcessId> {
-        self.0.sufferers(action)
-    }
-}
-
-/// Ends all faults and starts all processes that are down. No step takes effect after that.
-pub fn finish(steps: &Steps, cluster: &Cluster) {
-    cluster.runner.end_steps(steps);
-    let down = cluster.started().into_iter().filter(|name| !cluster.member(name).process.is_running());
-    down.for_each(|name| cluster.start(&name, None));
-}
+use crate::{Store, cluster::{Cluster, operator_waits}, event::NodeId, plan::Action, run::phases, sim_env::{ActiveFault, ProcessId, Rule, Runner, Steps, runner::{self, Hooks, Lasting}}};
 
 /// The store in one run.
 pub(crate) struct StoreHooks {

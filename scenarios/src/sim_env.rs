@@ -7,7 +7,7 @@ use node::fact::Feed;
 use crate::Store;
 
 // Runs, their recorder and their steps.
-pub use sim::run::{ActiveFault, Actor, RunConfig, run};
+pub use sim::run::{ActiveFault, RunConfig, run};
 // The general steps and the phases of a run.
 pub(crate) use sim::runner;
 // Processes that go on with a run in several ways.

@@ -45,9 +45,7 @@ use harness::{
 };
 
 pub use self::limits::{EXCLUDED, KNOBS_LEFT};
-// The first release had it here.
 use self::{kinds::KINDS, schedule::Schedule, strikes::Targets, theme::Theme};
-pub use crate::situations::failpoints::POINTS_ONLY_WAIT;
 use crate::{
     catalog::Scenario,
     plan::{Nanos, Plan, PlanBuilder, builder::one_of},

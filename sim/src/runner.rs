@@ -30,7 +30,6 @@ pub use self::{
     faults::STALL,
     hooks::{Hooks, Lasting},
     machine::{Incarnation, Machine},
-    nemesis::Nemesis,
     phases::phases,
     state::{OPERATOR, Runner},
 };

@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use futures::future::{Either, select};
 use harness::{System, run::Failure};
 
-use super::{Hooks, Nemesis};
+use super::{Hooks, nemesis::Nemesis};
 use crate::run::{Steps, failed};
 
 /// How long a fault without an end continues after the last step.
