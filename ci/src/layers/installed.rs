@@ -11,7 +11,7 @@ use crate::workspace::{File, Workspace};
 const SOURCES: &str = "scenarios/installed/src/";
 
 /// The layers from top to bottom. A file belongs to the longest one that begins its path.
-const LAYERS: [&str; 16] = [
+const LAYERS: [&str; 19] = [
     "released",
     "commands",
     "system",
@@ -22,11 +22,14 @@ const LAYERS: [&str; 16] = [
     "run/world",
     "run/parts",
     "run/core",
+    "migrate/fingerprints",
+    "migrate/test_output",
     "check",
     "client",
     "runners",
     "facts",
     "spec",
+    "migrate",
     "log_tail",
 ];
 

@@ -22,6 +22,7 @@
 //! | `runners` | recognises test runners, such as pytest, and reads their results |
 //! | `facts` | the events that programs and clients cause, the events that relax a checker, and the fixed phrases in fingerprints |
 //! | `spec` | parses system files and compose files, and defines the steps and knobs of plans |
+//! | `migrate` | reads what earlier releases stored; `fingerprints` and `test_output` in it lie just above `check` |
 //! | `log_tail` | finds the cause of an exit or a crash in the last lines of a log |
 //!
 //! Verdicts rely on three mechanisms. `spec/obligations` lists what must happen before a pass counts. `facts/excuse`
@@ -37,6 +38,7 @@ mod client;
 mod commands;
 mod facts;
 mod log_tail;
+mod migrate;
 mod run;
 mod runners;
 mod search;

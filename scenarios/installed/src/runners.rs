@@ -64,7 +64,7 @@ pub const STACKS_SIGNAL: i32 = 61;
 /// written to the results directory.
 ///
 /// These files run inside the test, so any change to them shifts the points at which saved plans stall the test's
-/// threads. Tie such a change to a new version of the simulated kernel, so that those plans still replay.
+/// threads.
 const HOOKS: [(&str, &str); 2] =
     [("sitecustomize.py", include_str!("runners/sitecustomize.py")), ("node.cjs", include_str!("runners/node.cjs"))];
 
@@ -252,8 +252,6 @@ pub struct TestCommands {
     pub doctests: Option<String>,
     /// The code to append to the Python plugin, so that it selects or shuffles cases. Usually empty.
     pub python_selection: String,
-    /// Whether the nesting of cases is guessed from their full names, as in plans up to kernel 3.
-    pub guesses_nesting: bool,
 }
 
 /// One separately started piece of a user's test: a compiled test program, or else the user's whole command.
@@ -327,11 +325,11 @@ impl Runner {
         let user_pattern = test.results.as_deref().filter(|pattern| runner.ignores_status && *pattern != TAP_IN_OUTPUT);
         let patterns = runner.report_patterns.iter().copied().chain(user_pattern);
         let expand = |pattern: &str| match pattern.split_once("**/") {
-            Some((base, rest)) if test.has_recursive_results => {
+            Some((base, rest)) => {
                 let at_depth = |depth| quote_glob(&format!("{base}{}{rest}", "*/".repeat(depth)));
                 (0..=REPORT_DEPTH_MAX).map(at_depth).collect::<Vec<_>>().join(" ")
             }
-            _ => quote_glob(pattern),
+            None => quote_glob(pattern),
         };
         let reports = patterns.map(expand).collect::<Vec<_>>().join(" ");
         match runner.variables {
@@ -353,11 +351,7 @@ pub fn prepare_results_directory(directory: &Path, commands: &TestCommands) -> i
     let reports = directory.join(REPORTS_DIRECTORY);
     fs::create_dir_all(&reports)?;
     for (name, contents) in HOOKS {
-        let addition = match name {
-            "sitecustomize.py" => &*commands.python_selection,
-            "node.cjs" if !commands.guesses_nesting => include_str!("runners/node_nesting.cjs"),
-            _ => "",
-        };
+        let addition = if name == "sitecustomize.py" { &*commands.python_selection } else { "" };
         fs::write(directory.join(name), [contents, addition].concat())?;
     }
 

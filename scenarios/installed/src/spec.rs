@@ -9,7 +9,6 @@
 //! text, so that an error can point at it. `Fields` is a TOML table. The string in a call such as
 //! `spot.text("a digest")` only goes into the error, so code that discards the error passes `""`.
 
-mod aliases;
 pub mod calls;
 pub mod choices;
 mod client;
@@ -26,7 +25,6 @@ pub mod file;
 pub mod flat;
 pub mod function_steps;
 pub mod images;
-pub mod kernel;
 mod keys;
 pub mod knobs;
 mod known;
@@ -86,7 +84,7 @@ pub struct SystemFile(Arc<ParsedSystem>);
 /// The contents of a system file, with defaults filled in. [`SystemFile`] dereferences to it.
 #[derive(Clone, Debug)]
 pub struct ParsedSystem {
-    /// The TOML text, with aliases replaced by their released names. Every plan embeds it.
+    /// The TOML text, with old names and aliases replaced. Every plan embeds it.
     pub text: String,
     /// The host directory that contains the system file. Relative paths in the file start here.
     pub directory: String,

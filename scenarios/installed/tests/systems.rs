@@ -14,7 +14,6 @@ use std::{
     process::{Command, Output},
 };
 
-use machine::kernel::version::NEWEST;
 use tempfile::TempDir;
 
 /// The directory of this crate.
@@ -130,7 +129,7 @@ impl System {
     fn replays(&self, steps: &[&str], status: i32, text: &str) {
         let system = fs::read_to_string(self.path(&self.file)).expect("the system file exists");
         let head = "reenact = 1\nscenario = 'hand-written'\nseed = '1'\nknobs = { time = '3s', settled = true }";
-        let plan = format!("{head}\nkernel = {NEWEST}\nsystem = '''{system}'''\nsteps = [{}]\n", steps.join(", "));
+        let plan = format!("{head}\nsystem = '''{system}'''\nsteps = [{}]\n", steps.join(", "));
         fs::write(self.path("plan.toml"), plan).expect("the directory is writable");
         let mut replay = tested::command();
         replay.env("REENACT_CACHE", self.path("target/cache"));

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `renamed` | the old and the new name of a key, step, fact or field |
 //! | `plans` | old names in plans |
+//! | `kernel` | the `kernel` key of plans |
 //! | `events` | version 1 of event files |
 //! | `evidence` | the evidence in old corpora |
 
 pub(crate) mod events;
 pub(crate) mod evidence;
+pub(crate) mod kernel;
 pub(crate) mod plans;
 mod renamed;
 

@@ -8,7 +8,6 @@
 //! |---|---|
 //! | `action` | the table of step kinds: [`actions!`](crate::actions) |
 //! | `knobs` | the table of knobs, which are a plan's settings: [`knobs!`](crate::knobs) |
-//! | `kernel` | the version of the simulated kernel |
 //! | `name` | names that the parser validates: [`checked_names!`](crate::checked_names) |
 //! | `step` | steps, and when they take effect |
 //! | `quantity` | times, sizes and ratios |
@@ -22,7 +21,6 @@ pub mod error;
 pub mod field;
 pub(crate) mod file_times;
 pub(crate) mod files;
-mod kernel;
 pub mod knobs;
 pub(crate) mod measured;
 pub mod name;
@@ -38,6 +36,7 @@ pub mod step;
 pub mod vocabulary;
 pub mod written;
 
+pub use self::needs::Needs;
 pub use self::recorded_failure::RecordedFailure;
 pub use self::{
     action::{Action, Kind, KindField},
@@ -51,7 +50,6 @@ pub use self::{
     step::{FactValue, On, Step, When},
     vocabulary::{FactSpec, FieldKind, Vocabulary, Words},
 };
-pub use self::{kernel::KernelVersions, needs::Needs};
 
 pub(crate) use self::{parse::decode_utf8, print::to_toml_comment, review::Remark};
 use crate::system::{Setup as _, System};
@@ -88,7 +86,7 @@ pub struct Plan<S: System> {
 }
 
 impl<S: System> Plan<S> {
-    /// Creates a plan without steps or defects, with default settings and the newest simulated kernel.
+    /// Creates a plan without steps or defects, with default settings.
     pub fn new(scenario: &str, seed: u64, setup: S::Setup) -> Self {
         Self {
             scenario: scenario.to_owned(),
@@ -97,7 +95,7 @@ impl<S: System> Plan<S> {
             defects: Vec::new(),
             test_defects: Vec::new(),
             setup,
-            knobs: Knobs::default().with_kernel(S::Setup::KERNELS.map(|kernels| kernels.newest)),
+            knobs: Knobs::default(),
             trigger: Vec::new(),
             steps: Vec::new(),
             recorded: None,
@@ -108,5 +106,19 @@ impl<S: System> Plan<S> {
     #[must_use]
     pub fn without_record(&self) -> Self {
         Self { recorded: None, ..self.clone() }
+    }
+
+    /// Returns this plan's knobs reset to their defaults, except for the [kept ones](crate::system::Setup::KEPT_KNOBS).
+    pub fn default_knobs(&self) -> Knobs {
+        let mut knobs = self.knobs.clone();
+        for name in self.resettable_knobs() {
+            knobs.reset(name);
+        }
+        knobs
+    }
+
+    /// Returns the names of the knobs that the plan sets, and that shrinking may reset.
+    pub(crate) fn resettable_knobs(&self) -> impl Iterator<Item = &'static str> {
+        self.knobs.iter().map(|(name, _)| name).filter(|name| !S::Setup::KEPT_KNOBS.contains(name))
     }
 }

@@ -16,7 +16,6 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// Bytes that are cheap to clone, and take little memory.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct Attachment {
     start: Arc<Vec<u8>>,
     /// A file without a name, and its length.

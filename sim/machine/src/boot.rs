@@ -25,7 +25,6 @@ use crate::{
         outside::REAL_PROC,
         trace,
         user::{self, Identity},
-        version,
     },
     memory::Memory,
     processor,
@@ -55,8 +54,6 @@ pub enum Ended {
     Killed(i32),
     /// The program made a system call that the machine does not support. The text describes the call.
     Unsupported(String),
-    /// Never produced. It exists only because code written for earlier releases refers to it.
-    Static,
     /// All threads were waiting, and nothing could wake them.
     Deadlock,
     /// The program exceeded the limit on system calls or on simulated time.
@@ -111,8 +108,6 @@ pub struct Machine {
     pub(crate) real_etc: RealEtc,
     /// The files on the installed disk that do not belong to root, each with its owner's user ID.
     owners: Vec<(Inode, u32)>,
-    /// The version of the kernel model, which selects the fixes that apply.
-    kernel_version: u32,
 }
 
 impl Machine {
@@ -153,13 +148,7 @@ impl Machine {
 
         isolate::set_open_file_limit().context("raise the limit of open files")?;
         isolate::pin_cpu_and_disable_aslr().context("choose a processor")?;
-        Ok(Self { memory, real_etc, owners: Vec::new(), kernel_version: version::FIRST })
-    }
-
-    /// Selects the [kernel version](crate::kernel::version) for later boots. The default, which tests of storage
-    /// libraries use, is the first version.
-    pub fn set_kernel_version(&mut self, version: u32) {
-        self.kernel_version = version;
+        Ok(Self { memory, real_etc, owners: Vec::new() })
     }
 
     /// Replaces the machine's files with those of `disk`. Returns `disk` with the real inodes that its files now have,
@@ -167,6 +156,8 @@ impl Machine {
     pub fn install(&mut self, disk: Disk) -> Result<Disk, MachineError> {
         let mount_point = root::mount_empty_disk().context("mount the disk")?;
         let disk = disk.lay_out(mount_point).context("lay out the disk")?;
+        self.memory.extents().clear();
+        self.memory.mark_blocks_allocated(&disk).context("lay out the disk")?;
         self.owners = disk.owners().collect();
         Ok(disk)
     }
@@ -179,10 +170,12 @@ impl Machine {
         self.memory.reset_threads_and_users();
         self.memory.net().used = 0;
         self.memory.reset_kernel(settings, PROGRAM_PID);
-        self.memory.kernel().schedule.set_version(self.kernel_version);
         // A boot cannot start again, so it counts from the beginning.
         let schedule = &mut self.memory.kernel().schedule;
-        schedule.counter.counts_all = schedule.has_fix(version::Fix::JumpCounter);
+        schedule.counter.counts_all = true;
+        schedule.name_machine(0, 0);
+        schedule.name_program(0, 0);
+        self.memory.name_counts().clear();
         self.memory.files().clear();
         self.memory.kernel().schedule.now_ns = options.now_ns;
         self.set_owners(options.user)?;

@@ -61,7 +61,6 @@ pub struct BreakpointSelector {
 }
 
 /// An executable or a shared library that a process has mapped.
-#[non_exhaustive]
 pub struct CodeFile {
     /// The file's path on its machine, with symlinks resolved.
     pub path: PathBuf,

@@ -24,7 +24,7 @@ impl Cluster {
     /// Makes all wall clocks start at the Unix time `unix_ns`, or at [`EPOCH_NS`] if that is later. Call it before
     /// adding any machine.
     pub fn set_date(&mut self, unix_ns: u64) {
-        let clock_seed = self.memory.kernel().schedule.seeds().map_or(0, |seeds| seeds.get(Source::Clock));
+        let clock_seed = self.memory.kernel().seed(Source::Clock);
         self.date = DateOffset(unix_ns.saturating_sub(EPOCH_NS) + clock_seed % START_DELAY_NS_MAX);
         let offset_ns = self.date.0 as i64;
         for clock in &mut self.memory.net().clocks {

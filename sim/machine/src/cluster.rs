@@ -33,7 +33,7 @@
 //! | `faults` | injects other faults into connections and disks |
 //! | `delays`, `stalls` | delay threads, to expose races |
 //! | `limits` | ends a run that needs too much time or space |
-//! | `counter`, `loop_rules` | handle busy loops, with the jump counter or as in kernel versions 1 to 3 |
+//! | `counter` | handles busy loops with the jump counter |
 //! | `epilogue` | runs a program after the end of the run |
 //! | `stacks` | captures the stacks of blocked threads |
 //! | `call_log`, `used_files` | record the system calls of a run, and the host files that it used |
@@ -55,7 +55,6 @@ mod initial_files;
 mod inputs;
 mod libraries;
 mod limits;
-mod loop_rules;
 mod machines;
 mod names;
 mod new_addresses;
@@ -107,13 +106,12 @@ pub use self::{failable_calls::CallAttempt, stalls::*};
 use self::{machines::Host, programs::ProgramState};
 pub use crate::breakpoints::CodeFile;
 use crate::{
-    BootOptions, ErrorContext as _, Machine, MachineError, boot, isolate,
+    BootOptions, ErrorContext as _, Machine, MachineError, boot, control, isolate,
     kernel::{
         End, Settings,
         costs::Costs,
         schedule::{HARNESS, State},
         sources::Seeds,
-        version::Fix,
     },
     memory::Memory,
     output::Decoder,
@@ -223,8 +221,10 @@ impl Cluster {
         schedule.threads_used = 0;
         schedule.holder = HARNESS;
         schedule.harness_ns = 0;
+        schedule.counter.counts_all = control::is_restart_with_counter();
+        memory.stuck_cpu_time = counter::UNCOUNTED_CPU_TIME;
 
-        let wire = Wire::new(options.seed).context("make the network")?;
+        let wire = Wire::new(Seeds::new(options.seed)).context("make the network")?;
         Ok(Self {
             memory,
             wire,
@@ -338,32 +338,13 @@ impl Cluster {
         self.memory.kernel().costs[host as usize]
     }
 
-    /// Kills all programs. Returns the real CPU seconds, as `[user, system]`, that the harness and the programs used,
-    /// and the number of times that a thread was found spinning in a loop without system calls.
-    pub fn stop(&mut self) -> ([f64; 2], u64) {
+    /// Kills all programs. Returns the real CPU seconds, as `[user, system]`, that the harness and the programs used.
+    pub fn stop(&mut self) -> [f64; 2] {
         for host in 0..self.hosts.len() as HostId {
             self.kill(host);
         }
         isolate::reap();
-        (isolate::cpu_seconds(), self.memory.kernel().spins)
-    }
-
-    /// Selects a [version of the kernel model](crate::kernel::version), which turns on the fixes in that version. Call
-    /// it before adding any machine.
-    ///
-    /// Two fixes have their own methods, because old plans can turn them on individually: [`Self::serve_names`] and
-    /// [`Self::wake_at_epoll_ctl`].
-    pub fn set_kernel_version(&mut self, version: u32) {
-        self.memory.kernel().schedule.set_version(version);
-        self.set_seeds(Seeds::new(self.seed.value()));
-        if self.memory.kernel().schedule.has_fix(Fix::JumpCounter) {
-            self.replace_loop_rules();
-        }
-    }
-
-    /// Makes `epoll_ctl` wake a thread that is blocked in `epoll_wait`, as Linux does.
-    pub fn wake_at_epoll_ctl(&mut self) {
-        self.memory.kernel().schedule.wake_at_epoll_ctl();
+        isolate::cpu_seconds()
     }
 }
 

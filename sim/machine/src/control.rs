@@ -97,7 +97,6 @@ struct Output {
 
 /// Callbacks with which a parent shows the progress of an isolated process, and cancels it.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Watcher {
     on_progress: fn(&str),
     is_stopped: fn() -> bool,

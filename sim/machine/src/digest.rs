@@ -30,7 +30,6 @@ const CHUNK_BYTES: usize = 1 << 17;
 /// and its libraries, the kernel release, the CPU features, the user ID, and the files that the harness copies or
 /// mounts.
 #[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Snapshot {
     /// The hash of those properties and of the files' contents, in hexadecimal.
     pub hash: String,

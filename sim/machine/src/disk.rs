@@ -31,7 +31,6 @@ pub(crate) enum Draw {
 }
 
 /// The result of a power loss.
-#[non_exhaustive]
 pub struct Loss {
     /// The disk after the power loss.
     pub after: Disk,

@@ -28,9 +28,10 @@ use crate::{
     cluster, crash,
     disk::Disk,
     kernel::{
-        Files, Kernel, Layout, Settings, Shared,
+        Files, Kernel, Layout, Settings,
         breakpoints::Breakpoints,
         delays::Delays,
+        extents::Extents,
         full::Table,
         lookups::Lookups,
         net::Net,
@@ -45,7 +46,6 @@ use crate::{
         transcript::Transcript,
         used::Used,
         user::Users,
-        version::Fix,
         written::Written,
     },
     mapped::MappedFiles,
@@ -58,7 +58,7 @@ use crate::{
 /// Unless a method says otherwise, it may be called only while no program is running.
 pub struct Memory {
     /// The start of the mapping, which contains a whole [`Layout`] and is never unmapped.
-    shared: *mut Shared,
+    shared: *mut Layout,
     /// The file that receives the *transcript*, a line of text for each system call, or the first error from writing to
     /// it. `None` if no transcript was requested.
     transcript_file: Option<io::Result<File>>,
@@ -95,20 +95,14 @@ impl Memory {
         })
     }
 
-    /// Returns a pointer to the whole mapping, of which [`Shared`] is the first field.
-    fn layout(&self) -> *mut Layout {
-        self.shared.cast()
-    }
-
-    /// Resets the kernel model to the state of `Kernel::new(settings, pid)`. It does so in place, because a [`Kernel`]
+    /// Resets the kernel model to that of a freshly booted machine. It does so in place, because a [`Kernel`]
     /// is too large for the stack of a test thread.
     pub fn reset_kernel(&mut self, settings: Settings, pid: u32) {
-        // SAFETY: all zeroes are valid settings, and `configure` replaces them.
-        static INITIAL: Kernel = Kernel::new(unsafe { std::mem::zeroed() }, 0);
+        static INITIAL: Kernel = Kernel::EMPTY;
 
         // Populating the pages with one call is cheaper than a page fault for each. Linux before 5.14 rejects this
         // advice, which does no harm.
-        let length = std::mem::offset_of!(Shared, kernel) + size_of::<Kernel>();
+        let length = std::mem::offset_of!(Layout, kernel) + size_of::<Kernel>();
         // SAFETY: the range starts at a page boundary and lies within the mapping, and this advice changes no contents.
         let _ = unsafe { madvise(self.shared.cast(), length, Advice::LinuxPopulateWrite) };
 
@@ -158,12 +152,6 @@ impl Memory {
         unsafe { &mut (*self.shared).net }
     }
 
-    /// Borrows [`Memory::kernel`] and [`Memory::net`] at the same time.
-    pub fn kernel_and_net(&mut self) -> (&mut Kernel, &mut Net) {
-        // SAFETY: the mapping is valid, no program is running, and the two fields do not overlap.
-        unsafe { (&mut (*self.shared).kernel, &mut (*self.shared).net) }
-    }
-
     /// The atomic state of the thread in `slot`, including the futex word on which it sleeps until it may run. This may
     /// be used while programs are running.
     pub fn shared_thread(&self, slot: u32) -> &SharedThread {
@@ -198,57 +186,57 @@ impl Memory {
     /// The list of files whose modification times on the host a user's test has seen.
     pub(crate) fn timed_files(&mut self) -> &Used {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &(*self.layout()).timed_files }
+        unsafe { &(*self.shared).timed_files }
     }
 
     /// The list of paths outside the simulated disks that programs have looked up, which the result cache depends on.
     pub fn lookups(&mut self) -> &mut Lookups {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &mut (*self.layout()).lookups }
+        unsafe { &mut (*self.shared).lookups }
     }
 
     /// How often each stable name was given to a process.
     pub(crate) fn name_counts(&mut self) -> &mut NameCounts {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &mut (*self.layout()).name_counts }
+        unsafe { &mut (*self.shared).name_counts }
     }
 
     /// The hashes of the bytes that programs wrote.
     pub(crate) fn written(&mut self) -> &Written {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &(*self.layout()).written }
+        unsafe { &(*self.shared).written }
     }
 
     /// The settings and the state for delaying threads after system calls, as a busy host would.
     pub fn delays(&mut self) -> &mut Delays {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &mut (*self.layout()).delays }
+        unsafe { &mut (*self.shared).delays }
     }
 
     /// The settings and the log for suspending threads before individual instructions, which exposes races.
     pub fn stalls(&mut self) -> &mut Stalls {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &mut (*self.layout()).stalls }
+        unsafe { &mut (*self.shared).stalls }
     }
 
     /// The data that shows, for each instruction before which a thread can stall, whether it accessed memory that
     /// several threads share. Only a run that records this fills it in.
     pub fn sharing(&mut self) -> &mut Sharing {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &mut (*self.layout()).sharing }
+        unsafe { &mut (*self.shared).sharing }
     }
 
     /// The shared table of the instructions before which threads can stall, and the finder that fills it in.
     pub fn stall_points(&mut self) -> (&mut StallPointTable, &mut StallPointFinder) {
         // SAFETY: the mapping is valid, and no program is running.
-        let table = unsafe { &mut (*self.layout()).stall_points };
+        let table = unsafe { &mut (*self.shared).stall_points };
         (table, &mut self.stall_point_finder)
     }
 
     /// The shared table of function breakpoints, and the selector that fills it in and knows the functions' names.
     pub fn breakpoints(&mut self) -> (&mut Breakpoints, &mut BreakpointSelector) {
         // SAFETY: the mapping is valid, and no program is running.
-        let table = unsafe { &mut (*self.layout()).breakpoints };
+        let table = unsafe { &mut (*self.shared).breakpoints };
         (table, &mut self.breakpoint_selector)
     }
 
@@ -261,7 +249,7 @@ impl Memory {
     /// The registers are enough to unwind its stack.
     pub fn blocked_call(&mut self, slot: usize) -> ([u64; 3], usize) {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &(*self.layout()).crash }.wait_sites[slot]
+        unsafe { &(*self.shared).crash }.wait_sites[slot]
     }
 
     /// Removes and returns the stack trace of a crashed process, given its index in the kernel model. The trace is
@@ -270,17 +258,18 @@ impl Memory {
         self.crash_stacks.remove(&process).unwrap_or_default()
     }
 
+    /// The file ranges that are allocated but not written.
+    pub(crate) fn extents(&mut self) -> &mut Extents {
+        // SAFETY: the mapping is valid, and no program is running.
+        unsafe { &mut (*self.shared).extents }
+    }
+
     /// Tells the kernel model that the files of a disk that was just written out are allocated up to their full length,
     /// even where their trailing zeros were left as a hole. Otherwise a log that a program filled with zeros would lose
-    /// its blocks. Does nothing in old versions of the kernel model, which do not track blocks.
+    /// its blocks.
     pub(crate) fn mark_blocks_allocated(&mut self, disk: &Disk) -> io::Result<()> {
-        if !self.kernel().schedule.has_fix(Fix::AllocatedBlocks) {
-            return Ok(());
-        }
-        // SAFETY: the mapping is valid, and no program is running.
-        let extents = unsafe { &mut (*self.layout()).extents };
         for (inode, length) in disk.ending_in_zeros() {
-            if !extents.set(inode, 0..length, true) {
+            if !self.extents().set(inode, 0..length, true) {
                 return Err(cluster::table_full_error(Table::Extents as u64));
             }
         }
@@ -290,8 +279,7 @@ impl Memory {
     /// Makes the kernel model forget what a file went through before a power loss.
     pub(crate) fn reset_file(&mut self, inode: u64) {
         self.files().reset(inode);
-        // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &mut (*self.layout()).extents }.truncate(inode, 0);
+        self.extents().truncate(inode, 0);
     }
 
     /// Makes the shim log every system call as a line of text, which the harness appends to `file`. Returns the shared

@@ -20,11 +20,9 @@ use std::{
     process::{Child, Stdio},
 };
 
-use rustix::mount::mount_bind_recursive;
-
 pub use self::alone::Alone;
 pub use self::confined::{Confined, Finished};
-use super::{DISK, ErrorContext, MachineError, Program, Workspace, isolate, root};
+use super::{DISK, ErrorContext, MachineError, Program, isolate, root};
 
 /// Runs the programs of a cluster on the real kernel, in the file system that simulated machines see. All machines
 /// share the address 127.0.0.1, and each has its own subdirectory of `/disk`.
@@ -60,19 +58,6 @@ impl RealKernel {
         // A program may exit without reading its input.
         let _ = stdin.write_all(program.input.as_bytes());
         Ok(child)
-    }
-
-    /// Makes a copy of the user's project visible to all programs that start later. Returns the directory in which they
-    /// find it.
-    pub fn add_workspace(&self, workspace: Workspace) -> Result<PathBuf, MachineError> {
-        let layout = workspace.lay_out(Path::new(DISK), &[], None).context("copy the project")?;
-        for path in &layout.host_tmp_mounts {
-            root::seal_read_only(path).context("protect the files of the host")?;
-        }
-        for (source, target) in &layout.mounts {
-            mount_bind_recursive(source, target).context("show the project")?;
-        }
-        Ok(layout.project_paths[0].clone())
     }
 
     /// Kills all programs. Returns the total CPU time, in seconds, that they and this process have used.

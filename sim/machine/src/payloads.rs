@@ -23,7 +23,6 @@ pub(crate) struct Payloads {
 
 /// The time and place at which a machine received or wrote some bytes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Sighting {
     /// The simulated time.
     pub at_ns: u64,

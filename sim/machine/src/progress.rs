@@ -53,7 +53,6 @@ pub struct ProgressReporter {
 
 /// Describes a thread that computed for so long that the run was ended.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct EndlessLoop {
     /// The program to which the thread's process belongs.
     pub program: Option<ProgramId>,
@@ -61,8 +60,6 @@ pub struct EndlessLoop {
     pub process: String,
     /// A description of the function and the file in which the thread was last seen.
     pub location: Option<String>,
-    /// Whether the loop continued even after all other threads and timers had a chance to run.
-    pub is_endless: bool,
 }
 
 impl Cluster {

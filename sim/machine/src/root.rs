@@ -111,7 +111,7 @@ pub fn build_with(
 
     if !is_simulated {
         for tree in host_directories.iter().chain([&staged(HERE)]) {
-            seal_read_only_with_layers(tree, &staged(SEAL_LAYERS_DIR))?;
+            seal_read_only(tree, &staged(SEAL_LAYERS_DIR))?;
         }
         // `/etc` gets no overlay, because it consists of many small mounts, and this process still adds files to it.
         seal::mask_special_files(&staged("etc"))?;
@@ -179,14 +179,9 @@ fn protect_kernel_settings(proc: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Hides the sockets, FIFOs and devices in a host directory that was mounted after [`build`], and makes it read-only.
-pub fn seal_read_only(tree: &Path) -> io::Result<()> {
-    seal_read_only_with_layers(tree, Path::new(SEAL_LAYERS_DIR))
-}
-
 /// Hides the sockets, FIFOs and devices in `tree` with overlays whose layers go in `layers_dir`, and makes it
 /// read-only.
-fn seal_read_only_with_layers(tree: &Path, layers_dir: &Path) -> io::Result<()> {
+fn seal_read_only(tree: &Path, layers_dir: &Path) -> io::Result<()> {
     seal::seal(tree, layers_dir)?;
     isolate::make_read_only(tree)
 }

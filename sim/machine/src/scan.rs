@@ -1,10 +1,9 @@
 //! Finds the bytes of an ELF file that the shim patches in each process's private copy of the code.
 //!
-//! Every patch replaces the start of an instruction with an `int`, which traps into the shim. There are three kinds:
+//! Every patch replaces the start of an instruction with an `int`, which traps into the shim. There are two kinds:
 //!
 //! * `cpuid`, so that programs see the simulated CPU instead of the host's;
-//! * the start of `pthread_mutex_unlock`, so that the shim can detect wait loops that take a mutex;
-//! * optionally, the stack checks of Go functions, so that goroutines that only compute can be preempted.
+//! * the start of `pthread_mutex_unlock`, so that the shim can switch threads there.
 //!
 //! Finding `cpuid` is the hard part. A search for its two bytes gives candidates, but most of them are parts of other
 //! instructions, or data. Decoding a whole section does not work, because OpenSSL keeps tables among its code. So if
@@ -19,7 +18,7 @@ use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic::*, OpKind, Regist
 use memchr::memmem;
 
 use self::elf::Region;
-use crate::kernel::processor::{Change, GO_COMPARE_MARK, GO_LOAD_MARK, UNLOCK, UNLOCK_MARK};
+use crate::kernel::processor::{Change, UNLOCK, UNLOCK_MARK};
 
 /// The encoding of the `cpuid` instruction.
 const CPUID: &[u8] = b"\x0f\xa2";
@@ -50,9 +49,8 @@ struct ConstantLoad {
     register: u8,
 }
 
-/// Returns the patches that make `cpuid` and `pthread_mutex_unlock` in `file` trap into the shim, which hides the
-/// host's CPU and detects wait loops. Each patch is an offset and a new byte. There are none unless `file` is an x86-64
-/// ELF file.
+/// Returns the patches that make `cpuid` and `pthread_mutex_unlock` in `file` trap into the shim. Each patch is an
+/// offset and a new byte. There are none unless `file` is an x86-64 ELF file.
 pub fn find_patches(file: &[u8]) -> Vec<Change> {
     if !elf::is_x86_64(file) {
         return Vec::new();
@@ -91,43 +89,6 @@ pub fn find_patches(file: &[u8]) -> Vec<Change> {
         patches.extend(overwrite(offset, UNLOCK_MARK));
     }
     patches
-}
-
-/// Returns the patches that trap the stack check at the start of each Go function, so that the shim can count function
-/// calls and let time pass in a goroutine that only computes.
-///
-/// There are none if `file` is not a Go program, or if it has more functions than the shim has room for.
-pub fn find_go_preemption_patches(file: &[u8]) -> Vec<Change> {
-    /// Go aligns the start of each function to this many bytes.
-    const FUNCTION_ALIGNMENT: usize = 32;
-    /// The most Go functions for whose patches the shim has room.
-    const FUNCTIONS_MAX: usize = 24_000;
-
-    if elf::section(file, ".go.buildinfo").is_none() {
-        return Vec::new();
-    }
-    let Some(text) = elf::section(file, ".text") else { return Vec::new() };
-    let first_aligned = text.address.wrapping_neg() % FUNCTION_ALIGNMENT;
-    let traps: Vec<_> = (first_aligned..text.bytes.len())
-        .step_by(FUNCTION_ALIGNMENT)
-        .filter_map(|position| Some((position, go_stack_check_trap(&text.bytes[position..])?)))
-        .collect();
-    if traps.len() > FUNCTIONS_MAX {
-        return Vec::new();
-    }
-    traps.into_iter().flat_map(|(position, trap)| overwrite(text.offset + position, trap)).collect()
-}
-
-/// If `code` starts with a Go function's stack check, returns the `int` instruction to write over its first bytes.
-fn go_stack_check_trap(code: &[u8]) -> Option<[u8; 2]> {
-    match code {
-        // `cmp rsp, [r14 + 16]`, and a short or a long `jbe`.
-        [0x49, 0x3b, 0x66, 0x10, 0x76, ..] | [0x49, 0x3b, 0x66, 0x10, 0x0f, 0x86, ..] => Some(GO_COMPARE_MARK),
-        // `lea r12, [rsp - FRAME]` with a short or a long displacement, and `cmp r12, [r14 + 16]`.
-        [0x4c, 0x8d, 0x64, 0x24, _, 0x4d, 0x3b, 0x66, 0x10, ..]
-        | [0x4c, 0x8d, 0xa4, 0x24, _, _, _, _, 0x4d, 0x3b, 0x66, 0x10, ..] => Some(GO_LOAD_MARK),
-        _ => None,
-    }
 }
 
 /// Returns the single-byte patches that write `bytes` at a file offset.

@@ -52,17 +52,20 @@ use std::{
 use events::MessageEnd;
 
 pub use self::link::{Carried, Link};
+pub(crate) use self::link_random::LinkRandom;
 use self::{
     datagrams::Datagram,
     endpoint::{Endpoint, Packet, Timing},
     link::{Links, text_preview},
-    link_random::LinkRandom,
     name_server::NameServer,
     name_sessions::DnsSession,
     sockets::{HangupWatcher, TouchedSockets},
 };
 use crate::{
-    kernel::net::{FILL_BYTES, HOSTS, Kind, Protocol, Socket},
+    kernel::{
+        net::{FILL_BYTES, HOSTS, Kind, Protocol, Socket},
+        sources::Seeds,
+    },
     memory::Memory,
     payloads::{Channel, Payloads},
 };
@@ -148,7 +151,7 @@ pub struct Wire {
 
 impl Wire {
     /// Creates an empty network, and starts to listen for the sockets that programs create.
-    pub fn new(seed: u64) -> io::Result<Self> {
+    pub fn new(seeds: Seeds) -> io::Result<Self> {
         let stream_listener = UnixListener::bind("/machine/wire")?;
         let seqpacket_listener = sockets::listen_seqpacket(Path::new("/machine/post"))?;
         stream_listener.set_nonblocking(true)?;
@@ -161,7 +164,7 @@ impl Wire {
             deliveries: BTreeSet::new(),
             datagrams: BTreeMap::new(),
             datagram_sequence: 0,
-            random: LinkRandom::shared(seed),
+            random: LinkRandom::new(seeds),
             links: Links::new(),
             segment_bytes: 0,
             orders_resets: false,

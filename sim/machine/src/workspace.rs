@@ -64,9 +64,6 @@ pub(crate) struct WorkspaceLayout {
     pub project_paths: Vec<PathBuf>,
     /// The source and target of each bind mount to apply, in order, in a process that sees the disk at [`DISK`].
     pub mounts: Vec<(PathBuf, PathBuf)>,
-    /// The paths on the disk at which directories from the host's `/tmp` are mounted. If programs run on the real
-    /// kernel, the caller must still hide the sockets, FIFOs and devices in them.
-    pub host_tmp_mounts: Vec<PathBuf>,
     /// The shift that was applied to the files' modification times.
     pub dates: FileTimeMapping,
     /// The user and groups that the test runs as, if it has the environment of the user's shell.
@@ -139,12 +136,12 @@ impl Workspace {
     /// Returns the mounts that make them visible to programs.
     ///
     /// `machine_dirs` lists the machine's own writable directories, each as its path for the harness and its path for
-    /// programs. If `date_ns` is given, the files' modification times are shifted to lie before that Unix time.
+    /// programs. The files' modification times are shifted to lie before the Unix time `date_ns`.
     pub(crate) fn lay_out(
         self,
         disk: &Path,
         machine_dirs: &[(PathBuf, PathBuf)],
-        date_ns: Option<u64>,
+        date_ns: u64,
     ) -> io::Result<WorkspaceLayout> {
         let Self { environment, copier, disk_layers, .. } = self;
         if let Some(disk_layers) = disk_layers {
@@ -171,7 +168,7 @@ fn lay_out_on_read_only_host(
     disk: &Path,
     wanted_paths: Vec<PathBuf>,
     host_tmp_dirs: Vec<(PathBuf, Outside)>,
-    date_ns: Option<u64>,
+    date_ns: u64,
 ) -> io::Result<WorkspaceLayout> {
     let project_copy = disk.join("project");
     let selection = copier.select(Path::new(HERE));
@@ -179,11 +176,9 @@ fn lay_out_on_read_only_host(
 
     // Converts a path in the test's `/tmp` to its path on the disk. Other paths give `None`.
     let tmp_path_on_disk = |path: &Path| path.strip_prefix(TMP).ok().map(|relative| disk.join("tmp").join(relative));
-    let mut host_tmp_mounts = Vec::new();
     for (path, directory) in host_tmp_dirs {
         if let Some(mount_point) = tmp_path_on_disk(&path) {
             directory.mount_read_only(&mount_point)?;
-            host_tmp_mounts.push(mount_point);
         }
     }
 
@@ -208,7 +203,7 @@ fn lay_out_on_read_only_host(
 
     let mut mounts = vec![(Path::new(DISK).join("tmp"), TMP.into())];
     mounts.extend(project_paths.iter().map(|path| (Path::new(DISK).join("project"), path.clone())));
-    Ok(WorkspaceLayout { project_paths, mounts, host_tmp_mounts, dates, identity: None })
+    Ok(WorkspaceLayout { project_paths, mounts, dates, identity: None })
 }
 
 /// The directory that contains the layers of all of a test's overlays.

@@ -24,7 +24,6 @@ use crate::{
         processor::Key,
         schedule::LISTS_FUNCTIONS,
     },
-    loop_rules::spins,
     patches,
     prelude::*,
     stall_points, stalls,
@@ -305,10 +304,6 @@ fn step_over(task: &mut Task, address: usize) {
 fn on_function_entry(task: &mut Task, point: usize) {
     let host = task.schedule().host();
     let at_ns = task.now_ns();
-    // Cancel spin detection, which would otherwise end a loop after a number of entries that depends on real time.
-    if task.breakpoints.waiting_watches(point, host, at_ns) != 0 {
-        spins::stop_stepping(task);
-    }
 
     let entered = Entered { at_ns, point: point as u32, host };
     let due_watches = task.breakpoints.record_entry(entered);
@@ -346,7 +341,7 @@ fn hide_pushed_trap_flag(task: &mut Task, address: usize) {
     let Registers { rip, rsp, .. } = task.context().registers;
     // SAFETY: both addresses are the program's: its last instruction, and the top of its stack.
     let (opcode, pushed) = unsafe { (Ptr::<u8>::from_address(address), Ptr::<usize>::from_address(rsp)) };
-    if rip == address + 1 && opcode.load() == Ok(PUSHF) && task.has_fix(Fix::BreakpointInstructions) {
+    if rip == address + 1 && opcode.load() == Ok(PUSHF) {
         let _ = pushed.load().and_then(|flags| pushed.store(flags & !TRAP_FLAG));
     }
 }

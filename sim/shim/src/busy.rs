@@ -49,8 +49,6 @@ pub fn after_call(task: &mut Task, result: Result) {
     let is_idle = result.is_err() || calls::QUERIES.contains(task.number());
     let idle_calls = if is_idle { task.thread().idle_calls + 1 } else { 0 };
     task.thread().idle_calls = idle_calls;
-    let schedule = task.schedule();
-    schedule.idle_spins[schedule.holder as usize] = 0;
 
     if idle_calls != 0 && idle_calls.is_multiple_of(IDLE_CALLS_PER_WAIT) {
         let doublings = (idle_calls / IDLE_CALLS_PER_WAIT - 1).min(DOUBLINGS_MAX);

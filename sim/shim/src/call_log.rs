@@ -126,15 +126,6 @@ fn begin_line(task: &mut Task, text: fmt::Arguments<'_>) {
     let _ = write!(task.transcript, "{tv_sec}.{tv_nsec:09} {host} {name} {tid}: {text}");
 }
 
-/// If the harness asked for a transcript (a text log of all system calls), adds a line that says where the running
-/// thread yields in a busy-wait loop.
-pub fn transcribe_spin(task: &mut Task) {
-    if task.transcript.is_wanted {
-        let address = task.context().registers.rip;
-        begin_line(task, format_args!("waits in a loop at {address:#x}\n"));
-    }
-}
-
 /// Notes in the transcript, the text log for comparing runs, that the running thread's time slice ends after `ticks`.
 pub fn transcribe_slice(task: &mut Task, ticks: u64) {
     if task.transcript.is_wanted {

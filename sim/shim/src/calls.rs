@@ -23,7 +23,6 @@ use core::fmt;
 use crate::{
     busy, cases, counter, delays,
     kernel::{call, record::Kind, trace::Entry},
-    loop_rules::spins,
     prelude::*,
     stalls,
 };
@@ -106,7 +105,6 @@ pub use table::CALLS;
 
 /// A Linux system call, and its level of support on the simulated machine.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Call {
     /// The system call number on x86-64.
     pub number: usize,
@@ -123,7 +121,6 @@ impl Call {
 
 /// How fully the simulated machine supports a system call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Support {
     /// The call behaves as it does on Linux.
     Full,
@@ -202,7 +199,8 @@ impl CallSet {
 /// Besides running the handler, this does the work that all calls share. It advances simulated time, injects failures,
 /// traces the call, lets other threads run, and delivers pending signals.
 pub fn handle_syscall(task: &mut Task) -> usize {
-    spins::stop_stepping(task);
+    // A system call ends any single step, also one that the program asked for.
+    task.context().registers.eflags &= !TRAP_FLAG;
     counter::before_call(task);
     let thread_state = frames::thread_state(task);
     thread_state.clock_reads_since_syscall = 0;

@@ -101,9 +101,7 @@ pub fn before_call(task: &mut Task) {
         collect_ticks(task);
         slices::on_call(task);
         preemption::on_call(task);
-    } else if task.has_fix(Fix::JumpCounter)
-        && matches!(task.number(), __NR_brk | __NR_mmap | __NR_mremap | __NR_munmap)
-    {
+    } else if matches!(task.number(), __NR_brk | __NR_mmap | __NR_mremap | __NR_munmap) {
         task.schedule().counter.allocation_calls += 1;
     }
 }

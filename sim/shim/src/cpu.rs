@@ -74,7 +74,7 @@ fn slow_down_rdtsc_loop(task: &mut Task) {
 
     let excess_reads = time::count_cpu_read(task);
     if excess_reads > 0 {
-        let extra_ns = time::discount_entropy_reads(task, excess_reads, ENTROPY_DIVISOR);
+        let extra_ns = time::discount_entropy_reads(excess_reads, ENTROPY_DIVISOR);
         time::spend_cpu_time(task, extra_ns);
         frames::unwind_abandoned_handlers(task);
         delivery::deliver(task);

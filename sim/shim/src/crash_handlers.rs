@@ -1,7 +1,7 @@
 //! Notices a crash that the program's own signal handler hides, for example by exiting with status 1.
 //!
 //! Runtimes such as Go and Java recover from faults, so entering a handler is not a crash. It is one if the process or
-//! the thread ends before the handler does. None of this affects the schedule, so it applies to all kernel versions.
+//! the thread ends before the handler does. None of this affects the schedule.
 
 use crate::{
     kernel::{

@@ -134,11 +134,11 @@ fn take_siginfo(task: &mut Task, signal: u32) -> Siginfo {
 
 /// Converts a `siginfo` that the real kernel dequeued into the one that the program sees.
 pub fn simulate_siginfo(task: &mut Task, mut info: Siginfo) -> Siginfo {
-    if info.si_signo == SIGCHLD && info.si_code > 0 && task.has_fix(Fix::HostValues) {
+    if info.si_signo == SIGCHLD && info.si_code > 0 {
         // These fields hold the child's real CPU time.
         info.rest = Plain::ZERO;
     }
-    if info.si_code == SI_TIMER && task.has_fix(Fix::TimerDetails) {
+    if info.si_code == SI_TIMER {
         let [timer, _] = info.details;
         info.details = [timer, task.schedule().take_overruns(timer)];
     }
@@ -242,7 +242,7 @@ pub fn with_mask(task: &mut Task, mask: Ptr<u64>, wait: impl FnOnce(&mut Task) -
 
 /// Sends one simulated `SIGPIPE` to the running thread, which wrote to a pipe or socket whose other end is closed.
 pub fn raise_sigpipe(task: &mut Task) {
-    let sender = if task.has_fix(Fix::SignalDetails) { task.process().pid } else { task.thread().tid };
+    let sender = task.process().pid;
     let schedule = task.schedule();
     let process = schedule.process();
     let thread = schedule.holder;

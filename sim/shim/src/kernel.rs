@@ -60,7 +60,6 @@
 //! | `costs` | counts the calls and the disk I/O of each machine |
 //! | `refusals` | the features that programs asked for in vain |
 //! | `full` | the capacities of the fixed-size tables |
-//! | `version` | the fixes that each kernel version includes |
 //! | `call` | the numbers and names of system calls |
 //! | `random` | a random number generator |
 //! | `sources` | the seed of each source of variation, such as thread order or random bytes |
@@ -107,13 +106,11 @@ pub mod trace;
 pub mod transcript;
 pub mod used;
 pub mod user;
-pub mod version;
 pub mod written;
 
 use costs::Costs;
 use net::HOSTS;
 use process::{NO_PARENT, Process};
-use random::Random;
 use schedule::{Schedule, SharedThread};
 use trace::Trace;
 
@@ -121,7 +118,7 @@ use trace::Trace;
 /// filter compares only those bits to recognise the shim's own system calls.
 pub const SHIM: usize = 0x6700_0000_0000;
 
-/// The address of the [`Layout`], which starts with [`Shared`], in every simulated process.
+/// The address of the [`Layout`] in every simulated process.
 pub const ADDRESS: usize = 0x6701_0000_0000;
 
 /// The wall-clock time at simulated time zero, unless the clock is adjusted: 14 November 2023.
@@ -133,10 +130,6 @@ pub const INTERRUPT: u32 = 63;
 /// The simulated time that each system call takes.
 const CALL_NS: u64 = 1_000;
 
-/// XORed into the run's seed for [`Kernel::random`], so that the random bytes that programs get are independent of the
-/// scheduler's choices.
-const RANDOM_BYTES_SALT: u64 = 0x6279_7465;
-
 /// The number of files that a run can create. The real file system numbers its inodes from 1 and never reuses them, so
 /// they serve as table indexes. Only the used part of such a table takes up memory.
 pub const INODES: usize = 1 << 25;
@@ -146,10 +139,31 @@ pub const RECORD_BYTES: usize = 1 << 30;
 
 /// The whole memory mapping that the harness and all simulated processes share.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Layout {
-    /// The core of the model. It comes first, so a pointer to the layout is also a pointer to this field.
-    pub shared: Shared,
+    /// For each thread slot, the futex words on which the thread sleeps until it gets the turn (the right to run).
+    pub turns: [SharedThread; schedule::THREADS],
+    /// The settings, threads and counters of the run. Only the thread that has the turn may access them.
+    pub kernel: Kernel,
+    /// The metadata of the files on the simulated disks.
+    pub files: Files,
+    /// The network sockets, and the clock of each machine.
+    pub net: net::Net,
+    /// The credentials of processes, and the owners of files.
+    pub users: user::Users,
+    /// The simulated CPU, and the patches for mapped code.
+    pub processor: processor::Processor,
+    /// The resource limits, and the metadata of files that are not on a simulated disk.
+    pub outside: outside::Outside,
+    /// The inode numbers and owners of pipes and sockets.
+    pub nameless: nameless::Nameless,
+    /// The host files that programs opened or executed.
+    pub used: used::Used,
+    /// The lines of the call transcript that the harness has not yet taken.
+    pub transcript: transcript::Transcript,
+    /// The first system calls of the run. [`Kernel::trace`] counts and hashes all of them.
+    pub calls: [trace::Entry; trace::ENTRIES],
+    /// The log of file operations and output. [`Kernel::recorded`] is its length.
+    pub record: [u8; RECORD_BYTES],
     /// The breakpoints at function entries.
     pub breakpoints: breakpoints::Breakpoints,
     /// The paths outside the simulated disks that programs looked up.
@@ -176,40 +190,12 @@ pub struct Layout {
     pub sharing: sharing::Sharing,
 }
 
-/// The first part of the [`Layout`]. Its list of fields is released API, so new fields go into `Layout` instead.
-#[repr(C)]
-pub struct Shared {
-    /// For each thread slot, the futex words on which the thread sleeps until it gets the turn (the right to run).
-    pub turns: [SharedThread; schedule::THREADS],
-    /// The settings, threads and counters of the run. Only the thread that has the turn may access them.
-    pub kernel: Kernel,
-    /// The metadata of the files on the simulated disks.
-    pub files: Files,
-    /// The network sockets, and the clock of each machine.
-    pub net: net::Net,
-    /// The credentials of processes, and the owners of files.
-    pub users: user::Users,
-    /// The simulated CPU, and the patches for mapped code.
-    pub processor: processor::Processor,
-    /// The resource limits, and the metadata of files that are not on a simulated disk.
-    pub outside: outside::Outside,
-    /// The inode numbers and owners of pipes and sockets.
-    pub nameless: nameless::Nameless,
-    /// The host files that programs opened or executed.
-    pub used: used::Used,
-    /// The lines of the call transcript that the harness has not yet taken.
-    pub transcript: transcript::Transcript,
-    /// The first system calls of the run. [`Kernel::trace`] counts and hashes all of them.
-    pub calls: [trace::Entry; trace::ENTRIES],
-    /// The log of file operations and output. [`Kernel::recorded`] is its length.
-    pub record: [u8; RECORD_BYTES],
-}
-
 /// The settings of a run.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Settings {
-    /// The seed of every random choice. In a cluster with separate streams, it is the seed of the thread order only.
+    /// The seed of the run. [`Kernel::configure`] derives the seeds of all sources from it, and then replaces it with that
+    /// of the thread order.
     pub seed: u64,
     /// On average, one in this many calls preempts the running thread. Zero turns this random preemption off.
     pub preempt: u64,
@@ -243,10 +229,27 @@ pub struct Settings {
 }
 
 impl Settings {
+    const ZERO: Self = Self {
+        seed: 0,
+        preempt: 0,
+        starve: false,
+        calls_max: 0,
+        until_ns: 0,
+        disk: 0,
+        system: 0,
+        notes: 0,
+        output: 0,
+        random: 0,
+        cluster: false,
+        fast: false,
+        lenient: false,
+        faults: [None; _],
+    };
+
     /// Returns the number of CPUs that programs see by default: one in a cluster, and four otherwise.
     ///
     /// With one CPU, the threads of servers yield to each other. With more, many threads busy-wait without making
-    /// system calls. That is slow to simulate, and the `spins` module may not detect it.
+    /// system calls. That is slow to simulate.
     pub fn processors(&self) -> u32 {
         if self.cluster { 1 } else { 4 }
     }
@@ -393,19 +396,6 @@ impl Files {
     }
 }
 
-/// The length of the deprecated [`Kernel::processor`] table, which remains for compatibility with release 0.2.0.
-pub const ANSWERS: usize = 128;
-
-/// One result of the `cpuid` instruction. Only the deprecated [`Kernel::processor`] table uses this type.
-#[repr(C)]
-#[derive(Clone, Copy, Debug)]
-pub struct Answer {
-    /// The values of eax and ecx before the instruction.
-    pub question: [u32; 2],
-    /// The values of eax, ebx, ecx and edx after the instruction.
-    pub answer: [u32; 4],
-}
-
 /// The core of the kernel model: the settings, the scheduler and the counters of a run.
 #[repr(C)]
 pub struct Kernel {
@@ -415,18 +405,14 @@ pub struct Kernel {
     pub settings: Settings,
     /// The threads, processes and timers, and the simulated time.
     pub schedule: Schedule,
-    /// The source of the random bytes that programs request, unless each thread has its own stream.
-    pub random: Random,
     /// The hash and the count of all calls so far.
     pub trace: Trace,
-    /// The number of bytes in use in [`Shared::record`], the log of file operations and output.
+    /// The number of bytes in use in [`Layout::record`], the log of file operations and output.
     pub recorded: u64,
     /// The reason why the run ended early, if it did.
     pub end: End,
     /// The values that accompany `end`. [`End`] says what they mean.
     pub end_details: [u64; 3],
-    /// How many times a thread was made to let others run, because it was busy-waiting without making system calls.
-    pub spins: u64,
     /// For each entry of [`Settings::faults`], the machine whose disk it affects.
     pub fault_hosts: [u32; fault::FAULTS],
     /// The call and I/O counters of each machine.
@@ -437,43 +423,29 @@ pub struct Kernel {
     pub has_direct_files: bool,
     /// The sync latency, and the calls at which the harness wants to run so that it can inject a fault.
     pub pace: pace::Pace,
-    /// An unused cache of the real CPU's `cpuid` results. Each `question` stays `u32::MAX`, which marks an empty entry.
-    #[deprecated(note = "use `describe` of `Shared::processor`, which gives the answers that programs see")]
-    pub processor: [Answer; ANSWERS],
 }
 
 impl Kernel {
-    /// Returns the model of a freshly booted machine, with one single-threaded process whose ID is `pid`.
-    pub const fn new(settings: Settings, pid: u32) -> Self {
-        let mut kernel = Self {
-            size: size_of::<Layout>() as u64,
-            settings,
-            schedule: Schedule::new(0, 0, false),
-            random: Random::new(0),
-            trace: Trace::new(),
-            recorded: 0,
-            end: End::Open,
-            end_details: [0; 3],
-            spins: 0,
-            fault_hosts: [0; fault::FAULTS],
-            costs: [Costs::NONE; HOSTS],
-            has_write_errors: false,
-            has_direct_files: false,
-            pace: pace::Pace::NONE,
-            #[expect(deprecated, reason = "the field needs a value")]
-            processor: [Answer { question: [u32::MAX; 2], answer: [0; 4] }; ANSWERS],
-        };
-        kernel.configure(settings, pid);
-        kernel
-    }
+    /// A model that is not configured yet. It is too large for most stacks, so copy it into place from a static.
+    pub const EMPTY: Self = Self {
+        size: size_of::<Layout>() as u64,
+        settings: Settings::ZERO,
+        schedule: Schedule::EMPTY,
+        trace: Trace::new(),
+        recorded: 0,
+        end: End::Open,
+        end_details: [0; 3],
+        fault_hosts: [0; fault::FAULTS],
+        costs: [Costs::NONE; HOSTS],
+        has_write_errors: false,
+        has_direct_files: false,
+        pace: pace::Pace::NONE,
+    };
 
-    /// Replaces the settings and the first process of a model that has not run yet.
-    ///
-    /// [`Kernel::new`] needs a large stack. To avoid that, copy a constant `Kernel` into place, and then call this.
-    pub const fn configure(&mut self, settings: Settings, pid: u32) {
+    /// Turns [`Kernel::EMPTY`] into a freshly booted machine, with one single-threaded process whose ID is `pid`.
+    pub fn configure(&mut self, settings: Settings, pid: u32) {
         self.settings = settings;
-        self.random = Random::new(settings.seed ^ RANDOM_BYTES_SALT);
-        self.schedule.configure(settings.seed, settings.preempt, settings.starve);
+        self.set_seeds(sources::Seeds::new(settings.seed));
         self.schedule.add_first_thread(pid);
         self.schedule.processes[0] = Process::new(pid, NO_PARENT);
     }
@@ -482,10 +454,6 @@ impl Kernel {
     pub fn begin_call(&mut self) {
         self.schedule.work(CALL_NS);
         self.schedule.calls += 1;
-        // A thread that makes a call is not stuck in an endless loop.
-        if self.schedule.looping_thread == Some(self.schedule.holder) {
-            self.schedule.looping_thread = None;
-        }
         if let Some(costs) = self.own_costs() {
             costs.calls += 1;
         }
@@ -497,12 +465,6 @@ impl Kernel {
         let thread = self.schedule.threads.get(self.schedule.holder as usize)?;
         let process = self.schedule.processes.get(thread.process as usize)?;
         self.costs.get_mut(process.host as usize)
-    }
-
-    /// Returns the wall-clock time of a machine whose clock has neither an offset nor drift.
-    #[deprecated(note = "use `wall_ns` of the host's `Clock`")]
-    pub fn wall_ns(&self) -> u64 {
-        EPOCH_NS + self.schedule.now_ns
     }
 
     /// Records why the run ends early. Only the first reason is kept.

@@ -52,11 +52,11 @@
 //! | `crash_handlers` | notices a crash that a signal handler hides |
 //! | `cases` | notices when a test runner starts a case |
 //! | `counter` | counts jumps, and ends the time slice of a thread that computes |
-//! | `loop_rules` | ends busy loops without the counter, for kernel versions 1 to 3 |
 //! | `busy` | advances time for a process that neither blocks nor makes progress |
 //! | **Faults** | |
 //! | `breakpoints` | counts function entries, and holds threads there |
 //! | `delays` | delays a thread at the end of a call, as a busy machine does |
+//! | `unlocks` | traps at mutex unlocks, for `delays` |
 //! | `stalls` | stalls a thread just before an instruction |
 //! | `stall_points` | sets the breakpoints at which threads stall |
 //! | `python_gil` | stalls a Python thread between two bytecodes |
@@ -90,7 +90,6 @@ mod frames;
 mod guest;
 #[deny(unsafe_code)]
 pub mod kernel;
-mod loop_rules;
 mod mapped_code;
 mod patches;
 mod prelude;
@@ -105,6 +104,7 @@ mod start;
 mod task;
 mod traps;
 mod turn;
+mod unlocks;
 mod vdso;
 mod waits;
 mod written;

@@ -2,7 +2,7 @@
 //!
 //! Many CPUs, and most virtual ones, cannot be told to fault on `cpuid`. So the shim replaces each one with `int 0xa2`
 //! in the process's private copy of the code. The harness finds the bytes to change, once per file and run; see `scan`
-//! in the `machine` crate. Its list also includes the marker instructions for `unlocks` and `go_preemption`.
+//! in the `machine` crate. Its list also includes the marker instruction for `unlocks`.
 //!
 //! Code that a program generates at run time is not patched, except for that of Java's HotSpot. The jump counter
 //! catches `cpuid` there if the process counts.
@@ -26,7 +26,7 @@ pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, file_offset: usize, protec
         task.processor.question = (key, fd.0);
         turn::ask_harness(task, SCANS);
         let may_be_cut = task.processor.changes_of(key).is_some_and(|changes| changes.len() == PATCHES_MAX);
-        if may_be_cut && task.has_fix(Fix::PatchLimit) {
+        if may_be_cut {
             turn::table_full(task, Table::Patches);
         }
     }

@@ -13,7 +13,6 @@ pub(crate) use crate::{
         full::{DESCRIPTORS, Table},
         schedule::NEVER,
         signal::bit,
-        version::Fix,
     },
     real::{self, lend, lend_bytes, sys},
     record::{self, Changed},

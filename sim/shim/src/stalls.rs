@@ -15,7 +15,6 @@ use crate::{
         stalls::{EntryKind, JournalEntry},
         trace::mix,
     },
-    loop_rules::spins,
     prelude::*,
     python_gil, stall_points,
 };
@@ -23,10 +22,6 @@ use crate::{
 /// A stall just before a process exits lasts this many times as long as the longest ordinary stall, so that the other
 /// threads make progress even if they stall too.
 const EXIT_STALL_FACTOR: u64 = 3;
-
-/// The cost of detecting one busy-wait loop by single-stepping, in breakpoint hits. If a thread spins while another is
-/// stalled, the stall is charged this many hits, which leads to fewer stalls later.
-const HITS_PER_SPIN: u64 = 256;
 
 /// Only this many stalls per run have their thread's name in the stall journal, because reading the name costs a system
 /// call.
@@ -87,12 +82,6 @@ pub fn after_call(task: &mut Task) {
     }
 }
 
-/// Counts the real time spent on detecting a busy-wait loop as a cost of stalls, if another thread is currently
-/// stalled. This leads to fewer stalls later.
-pub fn on_spin(task: &mut Task) {
-    charge_for_polling(task, HITS_PER_SPIN);
-}
-
 /// If a thread is currently stalled, counts the running thread's polling as `hits` breakpoint hits. That postpones the
 /// next selection of instructions for stalls, and thins out the current one.
 ///
@@ -107,8 +96,6 @@ fn charge_for_polling(task: &mut Task, hits: u64) {
 /// Handles a breakpoint hit at the stall point with this index in `StallPointTable::points`: counts the hit, and
 /// usually stalls the thread before it executes the instruction.
 pub fn at_stall_point(task: &mut Task, index: usize) {
-    // Hits are counted, so spin detection, which depends on real time, must not end a loop that contains a stall point.
-    spins::stop_stepping(task);
     task.breakpoints.progress += 1;
     if task.stall_points.points[index].kind == Kind::Pause {
         return at_pause(task);
@@ -157,9 +144,6 @@ pub fn at_stall_point(task: &mut Task, index: usize) {
 
 /// Handles a breakpoint at a `pause` instruction. The thread is probably spinning on a stalled thread, so it sleeps to
 /// let that stall end.
-///
-/// `spins` would need milliseconds of real time to detect the loop, and misses loops that count their iterations or
-/// have thousands of instructions.
 fn at_pause(task: &mut Task) {
     /// How much longer than the stall the spinning thread sleeps, so that the stalled thread resumes first.
     const HEAD_START_NS: u64 = 10_000;

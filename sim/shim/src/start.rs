@@ -105,9 +105,7 @@ fn apply_execve_to_model(task: &mut Task) {
     let process = task.schedule().process();
     task.schedule().end_threads(process, Some(holder));
     task.process().caught = 0;
-    if task.has_fix(Fix::SignalDetails) {
-        task.process().wants_no_news = false;
-    }
+    task.process().wants_no_news = false;
     task.local.owner = process;
 
     // Ignored signals stay ignored. The real kernel cannot track that for fault signals, because the shim handles them.
@@ -136,7 +134,7 @@ fn name_process(task: &mut Task, is_first: bool) {
     let mut buffer = ExecutableName::default();
     let file_name = read_file_name(task.local.startup_paths.program, &mut buffer);
     task.local.executable[..file_name.len()].copy_from_slice(file_name);
-    if !is_first && task.schedule().seeds().is_some() {
+    if !is_first {
         let name = task.kernel.schedule.name_after_execve(file_name);
         let name = task.name_counts.numbered(name);
         let slot = task.schedule().holder;

@@ -31,7 +31,7 @@ use crate::{
     counter::ProcessCounter,
     frames::ThreadState,
     kernel::{
-        Files, Kernel, Layout, RECORD_BYTES, Shared,
+        Files, Kernel, Layout, RECORD_BYTES,
         breakpoints::Breakpoints,
         clock::Clock,
         crash::Crash,
@@ -55,44 +55,40 @@ use crate::{
         user::{Identity, Users},
         written::{ExecutableName, Written},
     },
-    loop_rules::{
-        go_preemption::EntryCounter,
-        spins::{LOOP_INSTRUCTIONS_MAX, SpinDetector},
-        unlocks::UnlockCounter,
-    },
     patches::Patches,
     prelude::*,
     stall_points::ProcessStallPoints,
     start::{STACK_BYTES, STACKS},
+    unlocks::UnlockCounter,
 };
 
 /// The context of the one running thread while it is inside the shim, for example to handle a system call.
 ///
 /// It holds the call's number and arguments, and grants access to the kernel model. Each [`ModelField`] dereferences to
-/// the field of the same name in [`Layout`] or [`Shared`], which all simulated processes share.
+/// the field of the same name in [`Layout`], which all simulated processes share.
 pub struct Task<'a> {
     /// The core of the model: the run's settings, the scheduler and the disk faults.
-    pub kernel: ModelField<Kernel, { offset_of!(Shared, kernel) }>,
+    pub kernel: ModelField<Kernel, { offset_of!(Layout, kernel) }>,
     /// The simulated sizes and timestamps of the files on the simulated disk.
-    pub files: ModelField<Files, { offset_of!(Shared, files) }>,
+    pub files: ModelField<Files, { offset_of!(Layout, files) }>,
     /// The network sockets, and each machine's clock.
-    pub net: ModelField<Net, { offset_of!(Shared, net) }>,
+    pub net: ModelField<Net, { offset_of!(Layout, net) }>,
     /// The credentials of processes, and the owners of files.
-    pub users: ModelField<Users, { offset_of!(Shared, users) }>,
+    pub users: ModelField<Users, { offset_of!(Layout, users) }>,
     /// The inode numbers and owners of pipes and sockets.
-    pub nameless: ModelField<Nameless, { offset_of!(Shared, nameless) }>,
+    pub nameless: ModelField<Nameless, { offset_of!(Layout, nameless) }>,
     /// The trace of system calls and their results, which is used to compare runs.
-    pub calls: ModelField<[Entry; ENTRIES], { offset_of!(Shared, calls) }>,
+    pub calls: ModelField<[Entry; ENTRIES], { offset_of!(Layout, calls) }>,
     /// The buffer in which the shim records file operations and output for the harness.
-    pub record: ModelField<[u8; RECORD_BYTES], { offset_of!(Shared, record) }>,
+    pub record: ModelField<[u8; RECORD_BYTES], { offset_of!(Layout, record) }>,
     /// The simulated CPU's features, and the code patches that the harness computed for each mapped file.
-    pub processor: ModelField<Processor, { offset_of!(Shared, processor) }>,
+    pub processor: ModelField<Processor, { offset_of!(Layout, processor) }>,
     /// The synthetic inode numbers and resource limits that programs see instead of the host's.
-    pub outside: ModelField<Outside, { offset_of!(Shared, outside) }>,
+    pub outside: ModelField<Outside, { offset_of!(Layout, outside) }>,
     /// The list of host files that programs opened or executed.
-    pub used: ModelField<Used, { offset_of!(Shared, used) }>,
+    pub used: ModelField<Used, { offset_of!(Layout, used) }>,
     /// The optional text log of every system call and its data.
-    pub transcript: ModelField<Transcript, { offset_of!(Shared, transcript) }>,
+    pub transcript: ModelField<Transcript, { offset_of!(Layout, transcript) }>,
     /// The functions that have breakpoints in this run, and the plan steps that wait for them.
     pub breakpoints: ModelField<Breakpoints, { offset_of!(Layout, breakpoints) }>,
     /// The host paths that programs looked up, on which a cached result depends.
@@ -159,15 +155,8 @@ pub struct ProcessState {
     pub patches: Patches,
     /// The jump counter's single steps and accounts.
     pub counter: ProcessCounter,
-    /// The progress of the current check for a busy-wait loop.
-    pub spin_detector: SpinDetector,
-    /// A hash of the instruction addresses in the most recently confirmed busy-wait loop. It lets `spins` confirm the
-    /// same loop faster next time.
-    pub last_spin_hash: u64,
-    /// Counts calls to `pthread_mutex_unlock`, to detect busy-wait loops that use a mutex.
+    /// Counts calls to `pthread_mutex_unlock`, to switch threads there.
     pub unlocks: UnlockCounter,
-    /// Counts Go function entries, to advance time while goroutines only compute.
-    pub go_entries: EntryCounter,
     /// The state of the function breakpoints in this process's code.
     pub breakpoints: ProcessBreakpoints,
     /// The state of the breakpoints at which this process's threads can stall.
@@ -176,9 +165,6 @@ pub struct ProcessState {
     pub startup_paths: StartupPaths,
     /// The file name of the executable, as it was passed to `execve`.
     pub executable: ExecutableName,
-    /// The instruction addresses of a busy-wait loop in execution order, as `spins` traces them by single-stepping. The
-    /// first entry is the instruction at which the thread's state repeats.
-    pub loop_trace: [usize; LOOP_INSTRUCTIONS_MAX],
     /// Tracks whether the process keeps running without blocking or making progress.
     pub busy: BusyState,
     /// Two counts with which long series of clock reads are made to take more simulated time. The first is the
@@ -282,12 +268,6 @@ impl<'a> Task<'a> {
         &mut self.kernel.schedule
     }
 
-    /// Whether this run's version of the simulated kernel includes `fix`. Plans that were saved with an older version
-    /// keep the old behaviour, so that they still replay.
-    pub fn has_fix(&self, fix: Fix) -> bool {
-        self.kernel.schedule.has_fix(fix)
-    }
-
     /// The global simulated time. Programs see their machine's [`Task::clock`] instead, which may differ.
     pub fn now_ns(&self) -> u64 {
         self.kernel.schedule.now_ns
@@ -389,15 +369,11 @@ static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(Proces
     aio_contexts: Contexts::NONE,
     patches: Patches::NONE,
     counter: ProcessCounter::NEW,
-    spin_detector: SpinDetector::IDLE,
-    last_spin_hash: 0,
     unlocks: UnlockCounter::NONE,
-    go_entries: EntryCounter::NONE,
     breakpoints: ProcessBreakpoints::NONE,
     stall_points: ProcessStallPoints::NONE,
     startup_paths: StartupPaths::NONE,
     executable: [0; _],
-    loop_trace: Plain::ZERO,
     busy: BusyState::NONE,
     clock_reads: (0, 0),
 }));

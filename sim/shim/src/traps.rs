@@ -13,11 +13,9 @@ use core::arch::{asm, naked_asm};
 use crate::{
     breakpoints, calls,
     counter::{self, copy},
-    cpu, guest,
-    loop_rules::{self, go_preemption, spins, unlocks},
-    patches,
+    cpu, guest, patches,
     prelude::*,
-    start, task,
+    start, task, unlocks,
 };
 
 /// The signature of a signal handler that is installed with `SA_SIGINFO`.
@@ -114,15 +112,14 @@ fn handle_fault(task: &mut Task, signal: u32, info: &Siginfo) {
     let is_forbidden = info.si_code == SI_KERNEL;
     // Decode the instruction first, because finishing a single step puts the breakpoint back over it. The step cannot
     // be finished after the emulation, because other threads may have run by then.
-    let may_emulate = task.has_fix(Fix::BreakpointInstructions) || !task.local.breakpoints.is_stepping();
-    let emulated = if is_forbidden && may_emulate { cpu::emulated_instruction(task) } else { None };
+    let emulated = if is_forbidden { cpu::emulated_instruction(task) } else { None };
     breakpoints::finish_step(task);
     if let Some(instruction) = emulated {
         cpu::emulate(task, instruction);
         return;
     }
 
-    let is_handled = is_forbidden && (unlocks::handle_fault(task) || go_preemption::handle_fault(task));
+    let is_handled = is_forbidden && unlocks::handle_fault(task);
     if !is_handled {
         counter::on_fault(task);
         delivery::on_fault(task, signal, info);
@@ -159,7 +156,7 @@ unsafe extern "C" fn on_trap_or_interrupt(signal: u32, info: &Siginfo, context: 
     let task = &mut unsafe { Task::enter(Some(context)) };
     if signal == INTERRUPT {
         if !task.local.breakpoints.is_stepping() {
-            if loop_rules::apply(task) { spins::on_interrupt(task) } else { counter::on_interrupt(task) }
+            counter::on_interrupt(task);
         }
     } else if matches!(info.si_code, SI_KERNEL | TRAP_BRKPT) {
         counter::cancel_steps(task);
@@ -173,7 +170,7 @@ unsafe extern "C" fn on_trap_or_interrupt(signal: u32, info: &Siginfo, context: 
     } else {
         let was_only_for_breakpoint = breakpoints::finish_step(task);
         if !was_only_for_breakpoint {
-            if loop_rules::apply(task) { spins::on_step(task) } else { counter::on_step(task) }
+            counter::on_step(task);
         }
     }
     copy::resume(&mut context.registers);

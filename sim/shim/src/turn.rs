@@ -13,7 +13,7 @@ use core::sync::atomic::{
 use crate::{
     breakpoints, counter,
     kernel::{
-        Shared,
+        Layout,
         counter::NO_CALL,
         schedule::{EXECUTES, HARNESS, SharedThread, State, TURN},
     },
@@ -31,7 +31,7 @@ pub const NO_DETAILS: [u64; 3] = [0; 3];
 /// kernel model, any thread may access them at any time.
 pub fn shared_thread(slot: u32) -> &'static SharedThread {
     // SAFETY: `start` maps the model before anything else runs. The fields are atomic, and no task borrows them.
-    unsafe { &(*(ADDRESS as *const Shared)).turns[slot as usize] }
+    unsafe { &(*(ADDRESS as *const Layout)).turns[slot as usize] }
 }
 
 /// Lets the scheduler choose which thread runs next, and sleeps until this thread may run again. Returns immediately if

@@ -24,7 +24,6 @@ const SMOKE_TEST_PLAN: &str = r#"
 reenact = 1
 scenario = "faults"
 seed = "1"
-kernel = 3
 system = '''
 [node.machine]
 command = "echo test | cat > file && exec sleep 1000"

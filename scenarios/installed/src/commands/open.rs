@@ -165,7 +165,7 @@ fn run_job(job_path: &Path) -> anyhow::Result<u8> {
     // plan enables DNS.
     let mut machines = Machines::new(&plan);
     let addresses = machines.nodes().map(|node| ip_of(node as u32).into());
-    machines.addresses = dns::is_enabled(&plan).then(|| addresses.collect());
+    machines.addresses = dns::is_enabled(&plan.setup).then(|| addresses.collect());
     let machine = Alone::new(&system.endpoints(), job.node, &job.directory, &system.project_entries())?;
 
     // `give` restores the file owners. A program that does not run as root also owns the top directory of its disk.

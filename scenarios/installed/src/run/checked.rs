@@ -127,9 +127,6 @@ pub fn run_inside(original_plan: &Plan<Installed>, options: &RunOptions, job: &J
 
     let mut world = job.create_world(plan, options)?;
     world.set_enter_session(user_session);
-    if plan.setup.has_servers() {
-        world.cluster().limits.loop_patience_ns = script::endless_loops::ENDLESS_AFTER.0;
-    }
     if let Some(file) = transcript {
         world.cluster().transcribe(file);
     }
@@ -246,7 +243,9 @@ fn build_response(
 
     let used_files = [used::files_used_by_run(world, job), listings.mounted].concat();
     record.evidence.extend(script::evidence::rows(world, &listings.releases, end.is_complete));
-    record.evidence.extend(script::search_coverage::rows(world));
+    if world.plan().scenario != harness::plan::vocabulary::HAND_WRITTEN && world.system().has_faults {
+        record.evidence.extend(world.pairs().rows(world.system()));
+    }
     record.evidence.extend(summary::evidence_rows(world));
     record.evidence.extend(used_files.iter().map(|name| (Row::Used(name.clone()), 1)));
 
@@ -260,17 +259,9 @@ fn build_response(
     let plan = jump_counter::plan_as_run(Plan { recorded: None, ..original_plan.clone() }, counts_all_jumps);
     let mut result = RunResult::new(&plan, ended, record);
     result.cases = workloads::test::cases(world);
-    // Without the jump counter, real time determines where an endless loop is stopped, so two such runs agree only on
-    // the failure itself. Clear the fields that would differ in a replay.
-    if world.cluster().endless_loop().is_some() && !world.cluster().has_jump_counter() {
-        result.verdict.step = 0;
-        result.verdict.trace = 0;
-        result.trace_hash = 0;
-    } else {
-        let (total, parts) = world.cluster().written_hashes();
-        result.written = Some(WrittenBytes::new(total, parts));
-        result.disk_bytes = world.cluster().disk_bytes();
-    }
+    let (total, parts) = world.cluster().written_hashes();
+    result.written = Some(WrittenBytes::new(total, parts));
+    result.disk_bytes = world.cluster().disk_bytes();
 
     if result.verdict.class.is_violation() {
         let notes =

@@ -249,10 +249,7 @@ impl Job {
         let mut world = World::new(Machines::new(plan), options, workload_states)?;
 
         world.cluster().limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
-        // A test may legitimately compute for a long time without waiting for a timer, so a standstill must not end
-        // its run. With the jump counter, the run only starts again.
-        let limit = if plan.setup.test.is_some() && !world.cluster().has_jump_counter() { None } else { self.limit };
-        world.cluster().limits.standstill = limit.map(|limit| (limit / STANDSTILL_DIVISOR).max(STANDSTILL_MIN));
+        world.cluster().limits.standstill = self.limit.map(|limit| (limit / STANDSTILL_DIVISOR).max(STANDSTILL_MIN));
         jump_counter::configure(&mut world, options);
 
         world.cluster().losses.wanted.clone_from(&options.losses);

@@ -5,10 +5,10 @@
 //! that is saved or run a second time must settle the choice.
 
 use harness::{Plan, RunOptions, plan::Vocabulary, result::RunResult};
-use machine::{cluster::HostId, kernel::version::Fix};
+use machine::cluster::HostId;
 
 use super::{used::RunNotes, world::World};
-use crate::spec::{Installed, kernel, knobs};
+use crate::spec::{Installed, knobs};
 
 /// Turns on the counter where the plan asks for it. Call it before the first program starts.
 #[expect(clippy::print_stderr, reason = "the log goes to standard error")]
@@ -20,7 +20,7 @@ pub(super) fn configure(world: &mut World<'_>, options: &RunOptions) {
     if world.cluster().counts_all_jumps() && options.log.is_some() {
         eprintln!("a program is in a busy loop, so the run starts again with `count-jumps = true`");
     }
-    match kernel::explicit_value(&world.plan().knobs, knobs::COUNT_JUMPS) {
+    match knobs::explicit_value(&world.plan().knobs, knobs::COUNT_JUMPS) {
         Some(true) => world.cluster().count_all_jumps(),
         Some(false) => world.cluster().expect_no_restart(),
         None => {}
@@ -30,18 +30,13 @@ pub(super) fn configure(world: &mut World<'_>, options: &RunOptions) {
 /// Returns the plan that repeats a run of `plan` without starting again. `counted_all` says whether all processes
 /// counted in that run.
 pub fn plan_as_run(mut plan: Plan<Installed>, counted_all: bool) -> Plan<Installed> {
-    if kernel::version(&plan.knobs) >= Fix::JumpCounter.version() {
-        plan.knobs.set(knobs::COUNT_JUMPS, counted_all);
-    }
+    plan.knobs.set(knobs::COUNT_JUMPS, counted_all);
     plan
 }
 
 /// Returns the text of the plan that checks whether `result` repeats, which is the plan as it would be saved. Returns
-/// `None` if `text` is a plan for an earlier kernel or for another system.
+/// `None` if `text` is a plan for another system.
 pub fn plan_for_second_run(text: &str, result: &RunResult) -> Option<String> {
     let plan = Plan::<Installed>::parse(text, &Vocabulary::of::<Installed>()).ok()?;
-    if kernel::version(&plan.knobs) < Fix::JumpCounter.version() {
-        return None;
-    }
     Some(plan_as_run(plan, result.notes.typed::<RunNotes>().counts_all_jumps).to_string())
 }

@@ -116,7 +116,7 @@ pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measurement, RunErro
         played?;
     }
 
-    let (cpu_seconds, _) = world.cluster().stop();
+    let cpu_seconds = world.cluster().stop();
     let recorded = world.recorder().recorded();
     Ok(Measurement {
         seconds: cpu_seconds.iter().sum(),

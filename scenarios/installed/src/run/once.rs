@@ -35,7 +35,7 @@ use super::{
     users,
     world::{World, workload::WorkloadStates},
 };
-use crate::spec::{Installed, SystemFile, kernel, machines::Machines, secrets, settings::Variables};
+use crate::spec::{Installed, SystemFile, dns, machines::Machines, secrets, settings::Variables};
 
 /// The user ID of root on the simulated machines.
 const ROOT_UID: u32 = 0;
@@ -60,10 +60,6 @@ enum OnceMachine {
         user: u32,
         /// The limit on the total size of all files, in bytes.
         disk_space: u64,
-        /// The version of the simulated kernel.
-        kernel: u32,
-        /// Whether `epoll_ctl` wakes the threads that are in `epoll_wait`.
-        has_epoll_wakes: bool,
         /// The date at which the machine's clock starts, or 0 for the default.
         date_ns: u64,
     },
@@ -107,7 +103,7 @@ pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Opti
     // Nodes of the same kind are adjacent, and share the disk of the first one.
     let is_first_of_kind = |node: &usize| *node == 0 || system.nodes[*node - 1].kind != system.nodes[*node].kind;
     for node in (0..system.nodes.len()).filter(is_first_of_kind) {
-        if let Some((recipe, recipe_system)) = recipe_for_node(plan, &system, node) {
+        if let Some((recipe, recipe_system)) = recipe_for_node(&system, node) {
             disks.insert(system.nodes[node].kind.clone(), get_or_prepare_disk(&recipe_system, recipe, limit));
         }
     }
@@ -115,29 +111,23 @@ pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Opti
 }
 
 /// Returns everything that determines the initial disk of `node`, and the system in which the node's `once` command
-/// prepares that disk. Returns `None` if the node has no such command. `system` is the system file of `plan`, with its
-/// variables and its user filled in.
-fn recipe_for_node(plan: &Plan<Installed>, system: &SystemFile, node: usize) -> Option<(Recipe, SystemFile)> {
+/// prepares that disk. Returns `None` if the node has no such command. `system` has its variables and its user
+/// filled in.
+fn recipe_for_node(system: &SystemFile, node: usize) -> Option<(Recipe, SystemFile)> {
     let Program { arguments, environment, .. } = commands::once_program(system, node)?;
     let login = &system.nodes[node].login;
-    let knobs = kernel::knobs_for_once(&plan.knobs);
 
     if login.container.is_some() {
         // The values of `choices` reach the command only through its own variables, which are in the recipe. Leaving
         // them out of the system lets plans with different values share a disk.
         let seed = 0;
-        let plan = Plan { knobs, ..Plan::<Installed>::new(HAND_WRITTEN, seed, system.with_only_counts()) };
+        let plan = Plan::<Installed>::new(HAND_WRITTEN, seed, system.with_only_counts());
         let machine = OnceMachine::InImage { plan: plan.to_string(), node };
         return Some((Recipe { arguments, environment, machine }, plan.setup));
     }
 
-    let machine = OnceMachine::WithoutImage {
-        user: login.user,
-        disk_space: system.limits.disk_space.0,
-        kernel: kernel::version(&knobs),
-        has_epoll_wakes: kernel::has_epoll_wakes(&knobs),
-        date_ns: if kernel::once_has_date(&knobs) { system.date_ns } else { 0 },
-    };
+    let machine =
+        OnceMachine::WithoutImage { user: login.user, disk_space: system.limits.disk_space.0, date_ns: system.date_ns };
     Some((Recipe { arguments, environment, machine }, system.clone()))
 }
 
@@ -197,14 +187,10 @@ fn run_inside(OnceRequest { recipe, here, limit }: OnceRequest) -> Result<OnceOu
     let Recipe { arguments, environment, machine } = recipe;
     let program = Program { arguments, environment, ..Program::shell("", "") };
     match machine {
-        OnceMachine::WithoutImage { user, disk_space, kernel, has_epoll_wakes, date_ns } => {
+        OnceMachine::WithoutImage { user, disk_space, date_ns } => {
             let mut cluster = Cluster::new(BootOptions::default(), &here)?;
             cluster.limits.space = Some(disk_space);
-            cluster.set_kernel_version(kernel);
             cluster.set_date(date_ns);
-            if has_epoll_wakes {
-                cluster.wake_at_epoll_ctl();
-            }
             run_on_single_machine(cluster, program, user, limit)
         }
         OnceMachine::InImage { plan, node } => run_in_container(&plan, node, &program, limit),
@@ -240,7 +226,10 @@ fn run_on_single_machine(
 fn run_in_container(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<OnceOutput, Stop> {
     let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
-    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), WorkloadStates::default())?;
+    // Several machines start from this disk, so it must not depend on their addresses.
+    let mut machines = Machines::new(&plan);
+    machines.has_name_server = dns::has_srv_records(&plan.setup);
+    let mut world = World::new(machines, &RunOptions::default(), WorkloadStates::default())?;
     prepare_cluster(world.cluster(), limit)?;
 
     world.run_command(node, program, SETUP_TIMEOUT)?.or_else(|why| fail("node-setup", why.to_string()))?;

@@ -23,7 +23,6 @@
 //! | `sufficiency` | decides whether a run tested enough to count as a pass |
 //! | `evidence` | determines what a run exercised, where its events do not show that |
 //! | `releases` | verifies that the servers of the requested releases really ran |
-//! | `search_coverage` | reports which of the search's targets a run reached |
 //! | `requests` | sends the script's own requests, such as final reads, to a client |
 //! | `invariants` | queries the invariants while no fault is active |
 //! | `event_invariants` | passes the events to the invariants that read them, after the run |
@@ -45,7 +44,6 @@ pub mod recovery;
 mod releases;
 pub mod requests;
 mod reruns;
-pub mod search_coverage;
 pub mod server_recovery;
 mod start;
 mod stuck_procedure;

@@ -74,9 +74,7 @@ use super::{
         traffic::Traffic,
     },
 };
-use crate::spec::{
-    Installed, SystemFile, defects::SYNCS_DO_NOTHING, dns, kernel, knobs, machines::Machines, project_files,
-};
+use crate::spec::{Installed, SystemFile, defects::SYNCS_DO_NOTHING, knobs, machines::Machines, project_files};
 
 /// The longest simulated time between two polls of the cluster, if nothing requires a shorter interval.
 const IDLE_POLL_INTERVAL: Nanos = Nanos::secs(1);
@@ -167,7 +165,7 @@ impl<'a> World<'a> {
         let (containers, gaps) = images
             .install(machines.names(), machines.system, &mut cluster)
             .or_else(|error| fail("images", error.to_string()))?;
-        if dns::is_enabled(machines.plan) {
+        if machines.has_name_server {
             enable_name_server(&mut machines, &mut cluster)?;
         }
         cluster.limits.space = Some(machines.system.limits.disk_space.0);
@@ -422,8 +420,7 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
 
     let seed = Seed::new(plan.seed).split("machines");
     let seeds = source_seeds(plan, seed.value());
-    let order_seed =
-        if kernel::has_separate_streams(&plan.knobs) { Seed::new(seeds.get(Source::ThreadOrder)) } else { seed };
+    let order_seed = Seed::new(seeds.get(Source::ThreadOrder));
     let stream = &mut order_seed.split("order").stream();
     let intervals = if machines.system.has_servers() { SERVER_PREEMPTION_INTERVALS } else { TEST_PREEMPTION_INTERVALS };
     let options = BootOptions {
@@ -434,16 +431,12 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     };
 
     let mut cluster = Cluster::new(options, &project_entries)?;
-    cluster.set_kernel_version(kernel::version(&plan.knobs));
     cluster.set_seeds(seeds);
-    if kernel::has_epoll_wakes(&plan.knobs) {
-        cluster.wake_at_epoll_ctl();
-    }
     for workload in &machines.system.workloads {
         workload.configure_cluster(machines.system, &mut cluster);
     }
     let mut date_ns = machines.system.date_ns;
-    if kernel::follows_cases(plan) {
+    if plan.setup.standalone_test().is_some() {
         cluster.follow_cases(plan.knobs.get(knobs::SECOND_SEED));
         date_ns += plan.knobs.get(knobs::CLOCK_START).0;
     }
@@ -469,7 +462,7 @@ fn source_seeds(plan: &Plan<Installed>, run_seed: u64) -> Seeds {
         (Source::Ports, knobs::PORT_SEED),
     ] {
         let variant = plan.knobs.get(knob);
-        if variant != 0 && kernel::follows_cases(plan) {
+        if variant != 0 && plan.setup.standalone_test().is_some() {
             seeds = seeds.reseeded(source, variant);
         }
     }

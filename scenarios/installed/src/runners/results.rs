@@ -18,7 +18,7 @@ use harness::{
 
 use super::{
     HOOK_EVENTS_FILE, REPORTS_DIRECTORY, Runner, TAP_IN_OUTPUT, TestCommands, TestPart, TestReport, cases::Cases,
-    junit, lines, nesting::Nesting, scripts::ScriptRunners, summaries, tap, without_colours,
+    junit, lines, scripts::ScriptRunners, summaries, tap, without_colours,
 };
 use crate::{
     facts::{ProcessStatus, TestFailure, TestFailureKind, frozen},
@@ -60,8 +60,6 @@ pub struct ResultCollector {
     script_runners: ScriptRunners,
     /// Whether a line has started or ended a case since [`Self::take_boundary`] was called.
     has_boundary: bool,
-    /// See [`TestCommands::guesses_nesting`].
-    guesses_nesting: bool,
     /// One entry for each part of the [`TestCommands`], in the same order.
     parts: Vec<PartState>,
 }
@@ -97,7 +95,6 @@ impl ResultCollector {
             may_have_tap_files: runner.ignores_status && test.results.as_deref().is_some_and(names_files),
             script_runners: ScriptRunners::default(),
             has_boundary: false,
-            guesses_nesting: commands.guesses_nesting,
             parts,
         }
     }
@@ -163,9 +160,6 @@ impl ResultCollector {
         let mut outcomes = BTreeMap::new();
         let mut has_reported_cases = false;
         for (index, mut part) in self.parts.into_iter().enumerate() {
-            if self.guesses_nesting {
-                part.cases.nesting = Nesting::default();
-            }
             let failures = if part.has_started { part.collect_failures(runner, time_limit) } else { Vec::new() };
             part.merge_outcomes_into(&mut outcomes, runner);
             has_reported_cases |= part.reports_cases(runner);

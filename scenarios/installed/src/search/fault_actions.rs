@@ -68,7 +68,6 @@ impl PlanBuilder<'_> {
             | StepKind::Work
             | StepKind::Idle
             | StepKind::Heal
-            | StepKind::Count
             | StepKind::Await
             | StepKind::Finish
             | StepKind::Apply

@@ -250,8 +250,8 @@ fn inferred_defaults(project: &Project, images: &[(&Service, Image)], tree: &Nod
         if is_job(service, project) || (has_templates(service, image) && has_plain_server) {
             node.insert("keep-up".to_owned(), at_service(Value::Literal("true".to_owned())));
             // `holds` is an alias of `stores`, and a table must not have both.
-            if node_key(tree, service, "stores").is_none() {
-                node.insert("holds".to_owned(), at_service(Value::Text("nothing".to_owned())));
+            if node_key(tree, service, "holds").is_none() {
+                node.insert("stores".to_owned(), at_service(Value::Text("nothing".to_owned())));
             }
         }
         nodes.insert(service.name.clone(), at_service(Value::Map(node)));

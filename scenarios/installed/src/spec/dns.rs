@@ -1,11 +1,8 @@
 //! DNS for the simulated machines: parses a system file's SRV records, and decides whether a run has a name server.
 
-use harness::{
-    Plan,
-    plan::{Field as _, Fields, PlanError, Spot},
-};
+use harness::plan::{Field as _, Fields, PlanError, Spot};
 
-use super::{Installed, kernel};
+use super::SystemFile;
 
 /// The maximum length of a DNS name.
 pub const NAME_BYTES_MAX: usize = 253;
@@ -13,12 +10,15 @@ pub const NAME_BYTES_MAX: usize = 253;
 /// The maximum length of a DNS label, which is the part of a name between two dots.
 const LABEL_BYTES_MAX: usize = 63;
 
-/// Whether a plan's machines get a name server, and environment variables with their addresses. This depends on the
-/// plan's kernel version, except that a node with an `srv` key enables both on every version.
-pub fn is_enabled(plan: &Plan<Installed>) -> bool {
-    let is_standalone_test = plan.setup.standalone_test().is_some();
-    kernel::has_name_server(&plan.knobs, is_standalone_test)
-        || plan.setup.nodes.iter().any(|node| !node.srv_records.is_empty())
+/// Whether a system's machines get a name server, and environment variables with their addresses. A standalone test has
+/// no other machines to look up, and must not find variables such as `ADDRESS` in its environment.
+pub fn is_enabled(system: &SystemFile) -> bool {
+    system.standalone_test().is_none() || has_srv_records(system)
+}
+
+/// Whether any node has the `srv` key.
+pub fn has_srv_records(system: &SystemFile) -> bool {
+    system.nodes.iter().any(|node| !node.srv_records.is_empty())
 }
 
 /// Parses a node's `srv` key, and returns the name and port of each SRV record.

@@ -1,9 +1,8 @@
 //! The knobs: the settings in a plan that tune the machines and the workload, such as how long a sync takes.
 //!
-//! The search picks their values for each random plan. With all knobs at their defaults, a plan runs as it did in
-//! release 0.2.0. The doc comments in the table are shown to users.
+//! The search picks their values for each random plan. The doc comments in the table are shown to users.
 
-use harness::plan::{Nanos, Ratio, Size};
+use harness::plan::{Knob, KnobType, Knobs, Nanos, Ratio, Size};
 
 use self::Configuration::{
     Admin, AdminAndWorkloads, AnyTest, Faults, Feature, Forks, LongValues, NodeDelays, OnlyOperations,
@@ -19,6 +18,11 @@ pub const SOURCE_SEEDS: u64 = 1_000_000;
 
 /// The largest value of the knob `slow-clock`.
 pub const SLOWDOWN_MAX: u64 = 10_000;
+
+/// Returns the value that a plan sets for a knob, or `None` if it relies on the default.
+pub fn explicit_value<T: KnobType>(knobs: &Knobs, knob: Knob<T>) -> Option<T> {
+    knobs.iter().any(|(name, _)| name == knob.name()).then(|| knobs.get(knob))
+}
 
 /// The columns of the knob table that `harness` does not know about: whether a knob (a setting in a plan) counts as a
 /// fault, and for which systems random plans should set it.
@@ -115,7 +119,7 @@ knobs_with_usage! {
     /// Superseded by `stall`. Whether the threads of nodes may switch at each wake-up and each unlock of a mutex.
     SWITCHES "switches": bool = false, false => true,
         is_fault: false, expected_for: [];
-    /// Whether all processes count their jumps, so that any busy loop ends. Reenact sets it. It needs kernel 4.
+    /// Whether all processes count their jumps, so that any busy loop ends. Reenact sets it.
     COUNT_JUMPS "count-jumps": bool = false, false => true,
         is_fault: false, expected_for: [];
     /// If not 0, this seed shuffles the cases of a test without servers.
@@ -169,12 +173,6 @@ knobs_with_usage! {
     /// Whether client and admin scripts are forked from a Python process that has already loaded their libraries.
     FORKS "forks": bool = false, false => true,
         is_fault: false, expected_for: [Forks];
-    /// Superseded by the key `kernel`. If a plan sets it, it decides whether machines have a name server.
-    NAME_SERVER "name-server": bool = false, false => true,
-        is_fault: false, expected_for: [];
-    /// Superseded by the key `kernel`. If a plan sets it, it decides whether `epoll_ctl` wakes `epoll_wait`.
-    EPOLL_WAKES "epoll-wakes": bool = false, false => true,
-        is_fault: false, expected_for: [];
     /// During the fault phase, longer TCP writes are split at multiples of this size. 0 disables splitting.
     TCP_SEGMENT "tcp-segment": Size = Size(0), Size(0) => Size::kib(64),
         is_fault: true, expected_for: [Feature(SplitWrites)];

@@ -17,6 +17,8 @@ pub struct Machines<'a> {
     pub system: &'a SystemFile,
     /// The hostname of each machine: nodes, then clients, then the machine that runs admin commands.
     names: Vec<String>,
+    /// Whether the machines get a name server.
+    pub has_name_server: bool,
     /// The IP address of each node, if commands receive the addresses in environment variables.
     pub addresses: Option<Vec<Ipv4Addr>>,
     /// For each node, whether it is currently outside the system: a spare that has not started, or a lost machine.
@@ -37,7 +39,8 @@ impl<'a> Machines<'a> {
         }
 
         let absent: Vec<bool> = system.nodes.iter().map(|node| node.is_spare).collect();
-        Self { plan, system, names, addresses: None, members: member_indexes(&absent), absent }
+        let has_name_server = super::dns::is_enabled(system);
+        Self { plan, system, names, has_name_server, addresses: None, members: member_indexes(&absent), absent }
     }
 
     /// Returns the hostnames of all machines, in index order: nodes, then clients, then the machine that runs admin

@@ -3,12 +3,13 @@
 use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 
 use super::{
-    MACHINES_MAX, aliases, choices, container, dns,
+    MACHINES_MAX, choices, container, dns,
     failpoints::{self, Failpoint},
     keys,
     settings::{Login, Restart, StoredData, read_patterns},
     test::{self, Test},
 };
+use crate::migrate::system_file::key_or_holds;
 
 /// A simulated machine that runs one of the system's programs. A `[node.NAME]` table with a `count` expands to several
 /// of these, which differ only in `name`.
@@ -147,8 +148,7 @@ impl Node {
             setup: None,
             ready: None,
             files: Vec::new(),
-            stores: aliases::lookup(table, aliases::STORES)?
-                .map_or(Ok(StoredData::All), |spot| StoredData::read(&spot))?,
+            stores: key_or_holds(table, "stores")?.map_or(Ok(StoredData::All), |spot| StoredData::read(&spot))?,
             is_spare: table.optional("spare")?.unwrap_or(false),
             login: Login::read(table)?,
             logs: read_patterns(table.spot("logs"))?,

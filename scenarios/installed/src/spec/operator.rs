@@ -8,9 +8,10 @@ use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Node, aliases, choices, keys, operations,
+    Node, choices, keys, operations,
     settings::{Variables, read_env, read_patterns},
 };
+use crate::migrate::system_file::key_or_holds;
 
 /// The default for an invariant's `every` key, the time between two queries. An invariant with a longer interval is
 /// assumed to be slow, and some extra queries skip it.
@@ -178,7 +179,7 @@ impl EventInvariant {
     /// Parses an `[invariant.NAME]` table. Returns `None` if it has other properties.
     fn read(spot: &Spot<'_, '_>) -> Result<Option<Self>, PlanError> {
         let fields = entry_fields(spot, "invariant", "revision")?;
-        let Some(key) = aliases::lookup(&fields, aliases::PROPERTY)? else { return Ok(None) };
+        let Some(key) = key_or_holds(&fields, "property")? else { return Ok(None) };
         let properties = choices::one_or_many(key)?;
         if !properties.iter().all(|property| property.text("") == Ok(Self::PROPERTY)) {
             return Ok(None);
@@ -371,7 +372,7 @@ pub fn read_duration(fields: &Fields<'_, '_>, key: &str, default: Nanos) -> Resu
 /// Parses an `[invariant.NAME]` table, except for its `ignore` key. Its `node` key must be one of `targets`.
 fn read_invariant(spot: &Spot<'_, '_>, targets: &[String]) -> Result<Invariant, PlanError> {
     let fields = entry_fields(spot, "invariant", "revision")?;
-    let property_key = aliases::lookup(&fields, aliases::PROPERTY)?;
+    let property_key = key_or_holds(&fields, "property")?;
     let command = read_command(&fields)?;
     let properties = match property_key {
         Some(spot) => choices::one_or_many(spot)?.iter().map(read_property).collect::<Result<_, _>>()?,

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use harness::plan::{Field, Fields, Nanos, PlanError, Problem, Size, Spot, Vocabulary, read_file};
 use machine::disk::DiskModel;
 
+use super::settings::SearchPart;
 use super::{
-    Client, Installed, Limits, MACHINES_MAX, ParsedSystem, SystemFile, aliases, choices, client, container, date,
+    Client, Installed, Limits, MACHINES_MAX, ParsedSystem, SystemFile, choices, client, container, date,
     declared::Registry,
     faults, keys, known, node, operations,
     operator::Operator,
@@ -19,6 +20,7 @@ use super::{
     test::Test,
     workloads,
 };
+use crate::migrate::system_file as old_names;
 
 /// The top-level tables that a system file may contain. Reenact itself adds the last three for a test.
 const TOP_LEVEL_TABLES: [&str; 14] = [
@@ -76,7 +78,7 @@ impl SystemFile {
     ///
     /// If `generates_plans` is true, the `[run]` table must also allow random plans to do something.
     ///
-    /// The result's `text` may differ from the argument: aliases become released names, and a test with
+    /// The result's `text` may differ from the argument: old names and aliases are replaced, and a test with
     /// `surroundings = "shell"` gains a `[shell]` table that records the current environment.
     fn read_text(text: &str, directory: &str, generates_plans: bool) -> Result<Self, PlanError> {
         // The shell would treat a carriage return as part of a word.
@@ -90,7 +92,7 @@ impl SystemFile {
         })?;
 
         let with_shell_table = || system.test.as_ref().and_then(|test| test.append_shell_table(text, directory));
-        match aliases::with_released_names(text).or_else(with_shell_table) {
+        match with_current_names(text).or_else(with_shell_table) {
             Some(rewritten) => Self::read_text(&rewritten, directory, generates_plans),
             None => Ok(system),
         }
@@ -182,7 +184,7 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
         operator: Operator::read(file, &nodes)?,
         has_faults: !is_standalone_test
             && (run_key("faults").is_none() || !read_patterns(run_key("faults"))?.is_empty()),
-        disabled_search_parts: read_list(run_key("without"), aliases::read_search_part)?,
+        disabled_search_parts: read_list(run_key("without"), read_search_part)?.into_iter().flatten().collect(),
         known: known.accepted,
         known_hints: known.hints,
         date_ns: date::read(run_key("date"))?,
@@ -267,14 +269,45 @@ fn read_limits(run: Option<&Fields<'_, '_>>) -> Result<Limits, PlanError> {
     }
     if let Some(spot) = run_key("faults") {
         for item in spot.items("a list of steps")? {
-            let kind = match aliases::released_name(&item, aliases::STEP_KINDS) {
-                Some(released) => released,
-                None => item.word("kind of step", &steps::kind_names())?,
-            };
+            let (alias, name) = steps::CLEAN_RESTART;
+            let kind = if item.text("") == Ok(alias) { name } else { item.word("kind of step", &steps::kind_names())? };
             limits.faults.push(kind.to_owned());
         }
     }
     Ok(limits)
+}
+
+/// Parses an entry of the `without` key. Returns `None` if it has no effect.
+fn read_search_part(entry: &Spot<'_, '_>) -> Result<Option<SearchPart>, PlanError> {
+    if old_names::is_removed_search_part(entry) {
+        return Ok(None);
+    }
+    match old_names::renamed_search_part(entry) {
+        Some(name) => Ok(SearchPart::ALL.iter().copied().find(|part| part.as_str() == name)),
+        None => SearchPart::read(entry).map(Some),
+    }
+}
+
+/// Rewrites the text of a valid system file without old names and aliases. Returns `None` if it has none.
+fn with_current_names(text: &str) -> Option<String> {
+    let find_edits = |file: &Fields<'_, '_>| {
+        let mut edits = old_names::edits(file);
+        let (alias, name) = steps::CLEAN_RESTART;
+        if let Some(faults) = table_entries(file, "run").find(|spot| spot.key == "faults") {
+            let aliases = faults.items("")?.filter(|fault| fault.text("") == Ok(alias));
+            edits.extend(aliases.map(|fault| (fault.value.span(), format!("\"{name}\""))));
+        }
+        Ok(edits)
+    };
+    let mut edits = parse_toml(text, find_edits).ok().filter(|edits| !edits.is_empty())?;
+
+    // Work from the end, so that an edit does not shift the spans of the remaining ones.
+    edits.sort_by_key(|(span, _)| span.start);
+    let mut text = text.to_owned();
+    for (span, replacement) in edits.into_iter().rev() {
+        text.replace_range(span, &replacement);
+    }
+    Some(text)
 }
 
 /// Parses the value of an optional key, or returns `default` if the key is absent.

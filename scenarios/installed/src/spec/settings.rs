@@ -31,15 +31,13 @@ harness::closed_list! {
         Always = "always",
     }
     /// A feature of the search (the generator of random plans) that the `without` key in `[run]` can turn off.
-    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds|split-writes|duplicates|rounds|sweeps|delays|failed-calls|long-holds|lags-and-overlaps" {
+    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|early-ends|crash-points|overlapping-work|rotations|checks|hot-loads|idling|forks|thread-holds|split-writes|duplicates|rounds|sweeps|delays|failed-calls|long-holds|lags-and-overlaps" {
         /// Syncs take simulated time, instead of being instant.
         SlowSyncs = "slow-syncs",
         /// Faults are combined: one is injected while another is still active, or right after it.
         ComposedFaults = "composed-faults",
         /// Recording runs collect file operations, log lines and functions, so that faults can target them.
         AimedFaults = "aimed-faults",
-        /// Has no effect. It is accepted because system files for earlier releases may name it.
-        Flapping = "flapping",
         /// A run may end before `time`, once its steps and faults are over.
         EarlyEnds = "early-ends",
         /// Plans with short rounds work through the crash points: they crash a machine right after each kind of file
@@ -47,7 +45,7 @@ harness::closed_list! {
         CrashPoints = "crash-points",
         /// An activity, such as an admin command, starts while a thread that does other work is suspended at a file
         /// operation.
-        Pairs = "pairs",
+        Pairs = "overlapping-work",
         /// Plans take down one leader after another.
         Rotations = "rotations",
         /// Plans have `check` steps, which verify the data in mid-run, and `ask` steps, which query the invariants
@@ -60,7 +58,7 @@ harness::closed_list! {
         /// Python scripts are forked from a process that already imported their libraries.
         Forks = "forks",
         /// Plans suspend a single thread when it reaches a function.
-        Holds = "holds",
+        Holds = "thread-holds",
         /// Long TCP writes arrive in pieces, and a connection can break between two pieces.
         SplitWrites = "split-writes",
         /// Some UDP datagrams arrive twice.

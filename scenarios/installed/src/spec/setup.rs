@@ -6,20 +6,23 @@
 use std::{fmt::Write as _, path::Path};
 
 use harness::{
-    plan::{Fields, KernelVersions, PlanError, Problem, Spot, field::quote},
+    plan::{Fields, PlanError, Problem, Spot, field::quote},
     system::{KnownEntry, Setup},
 };
 
 use super::{
-    SystemFile, aliases, calls, choices, failpoints, function_steps, kernel, operator, paths, project_files, repin,
-    secrets, test,
+    SystemFile, calls, choices, failpoints, function_steps, operator, paths, project_files, repin, secrets, test,
 };
 
 impl Setup for SystemFile {
     const KEYS: &'static [&'static str] = &["folder", "system"];
-    const KERNELS: Option<KernelVersions> = Some(kernel::KERNELS);
+    const KEPT_KNOBS: &'static [&'static str] = &["count-jumps"];
     const STEPS_WITH_OPTIONAL_EVENT: &'static [&'static str] = &[super::steps::StepKind::Await.as_str()];
-    const STEP_ALIASES: &'static [(&'static str, &'static str)] = aliases::STEP_KINDS;
+    const STEP_ALIASES: &'static [(&'static str, &'static str)] = &[super::steps::CLEAN_RESTART];
+
+    fn migrate(plan: &mut toml::de::DeTable<'_>) {
+        crate::migrate::plan::migrate(plan);
+    }
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let directory: String = plan.optional("folder")?.unwrap_or_else(|| ".".to_owned());

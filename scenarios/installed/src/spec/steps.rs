@@ -8,6 +8,9 @@ use machine::disk::DiskModel;
 
 use super::operations::{Line, Lines};
 
+/// The alias of the `restart` step, and its name. Event feeds, causes and `known` entries use the name.
+pub const CLEAN_RESTART: (&str, &str) = ("clean-restart", StepKind::Restart.as_str());
+
 harness::closed_list! {
     /// The way in which a `damage` step corrupts a file.
     Damage, "kind of damage", "bit|zeros|garbage" {
@@ -58,7 +61,6 @@ harness::closed_list! {
         Work = "work",
         Idle = "idle",
         Heal = "heal",
-        Count = "count",
         Await = "await",
         Finish = "finish",
         KillProcess = "kill-process",
@@ -78,7 +80,7 @@ impl StepKind {
     /// faults, run checks, or apply operations.
     pub const fn is_passive(self) -> bool {
         use StepKind::*;
-        matches!(self, Mark | Check | Ask | Work | Idle | Heal | Count | Await | Finish) || self.is_state_step()
+        matches!(self, Mark | Check | Ask | Work | Idle | Heal | Await | Finish) || self.is_state_step()
     }
 
     /// Whether this kind of step belongs to the check that state survives faults: it applies operations from
@@ -283,23 +285,6 @@ harness::actions! {
         /// Ends only this machine's faults. Link faults that name no `node` continue.
         node "node": Option<Target> = None,
     }
-    /// Plans of earlier releases count a crash point or a pair as hit, if the two steps before have had an effect.
-    Count "count", r#"{ after = 2, do = "count", in = "start", subject = "db: file-removed lock", way = "kill" }"# {
-        /// The situation of a crash point, or the condition of a pair.
-        situation "in": String,
-        /// The crash point, or the activity of a pair.
-        subject "subject": String,
-        /// The fault.
-        way "way": String,
-        /// Whether it is a pair.
-        is_pair "pair": bool = false,
-        /// The number of such steps that must count.
-        times "times": u64 = 1,
-        /// The number of subjects in the situation.
-        subjects "subjects": u64 = 1,
-        /// The number of situations.
-        situations "situations": u64 = 1,
-    }
     /// Like `mark`, but if the event never occurs, it takes effect when `within` expires, so later steps still run.
     Await "await", r#"{ on = { fact = "file-renamed" }, within = "2s", do = "await" }"# {}
     /// Ends the fault phase, and starts the final checks.
@@ -445,7 +430,7 @@ impl Action {
             | Damage { node, .. } => Some(node),
             Admin { node, .. } | Heal { node } | Sweep { node, .. } => node.as_ref(),
             Partition { .. } | Cut { .. } | SlowLink { .. } | Reset { .. } | Forget { .. } | Hold { .. } => None,
-            Mark {} | Check { .. } | Work { .. } | Idle { .. } | Count { .. } | Await {} | Finish {} => None,
+            Mark {} | Check { .. } | Work { .. } | Idle { .. } | Await {} | Finish {} => None,
             Apply { .. } | Begin { .. } | ReadState {} | CompareState {} | FailedCall {} => None,
         }
     }

@@ -4,10 +4,7 @@
 //! as `admin`, plus the names that it refers to, such as `compact`. Summaries turn it into text with the row's
 //! template, in which `{0}` stands for the first name, and so on.
 //!
-//! Plans and corpora store terms, so a kind must never change. A template may be reworded, but its released text must
-//! then move to the `released` module, because `--json` keeps using it.
-
-mod released;
+//! Plans and corpora store terms, so a kind must never change. A template may be reworded.
 
 use harness::evidence::Term;
 
@@ -345,19 +342,7 @@ terms! {
 /// Formats a term as English text for the user. A term names something that a run exercised or could not check. Returns
 /// `None` if its kind is unknown.
 pub fn describe(term: &Term) -> Option<String> {
-    fill_template(TEMPLATES, term)
-}
-
-/// Formats a term, which names something that a run exercised or could not check, in the wording of earlier releases.
-/// That wording must stay stable, because `--json` uses it as a key. Returns `None` if the term's kind is unknown.
-pub fn describe_as_released(term: &Term) -> Option<String> {
-    fill_template(released::TEMPLATES, term).or_else(|| describe(term))
-}
-
-/// Looks up the template for the kind of `term` in `templates`, and replaces `{0}`, `{1}` and so on with the term's
-/// names. Returns `None` if there is no such template, or if it is malformed.
-fn fill_template(templates: &[(&str, &str)], term: &Term) -> Option<String> {
-    let (_, template) = templates.iter().find(|(kind, _)| *kind == term.kind())?;
+    let (_, template) = TEMPLATES.iter().find(|(kind, _)| *kind == term.kind())?;
     // Substitute in a single pass, because a name may itself look like a placeholder.
     let mut segments = template.split('{');
     let mut text = segments.next()?.to_owned();
@@ -379,9 +364,6 @@ mod tests {
             assert!(TEMPLATES[..position].iter().all(|(other, _)| other != kind), "two rows have the kind `{kind}`");
             assert!(describe(&Term::new(kind, &[])).is_some(), "the words of `{kind}` have a wrong place");
         }
-        assert!(released::TEMPLATES.iter().all(|(kind, _)| TEMPLATES.iter().any(|(current, _)| current == kind)));
-        let no_client = describe_as_released(&CoverageGap::NoClient.into());
-        assert_eq!(no_client.as_deref(), Some("the data: the system file has no client"));
         assert_eq!(describe(&ObligationKind::Pair.with(&["{1}", "a"])).as_deref(), Some("`a` with the workload `{1}`"));
     }
 }

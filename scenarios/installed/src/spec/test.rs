@@ -86,8 +86,6 @@ pub struct Test {
     pub shell: Option<Shell>,
     /// A pattern for the test's JUnit XML or TAP reports, or `-` if it prints TAP to its output.
     pub results: Option<String>,
-    /// Whether `**/` in `results` covers several levels. Only a run with an old kernel version turns this off.
-    pub has_recursive_results: bool,
     /// Whether each seed runs the cases in another order.
     pub shuffles: bool,
     /// The cases and the failure that a plan is limited to.
@@ -174,7 +172,6 @@ impl Test {
             environment_mode: mode,
             shell,
             results,
-            has_recursive_results: true,
             shuffles: table.optional("shuffle")?.unwrap_or(false),
             rerun: Rerun::read(file)?,
             baseline_differences,
@@ -262,7 +259,6 @@ pub fn shuffle_seed(scenario: &str, seed: u64) -> u64 {
 pub fn has_own_shuffle(plan: &Plan<Installed>) -> bool {
     plan.setup.test.as_ref().is_some_and(|test| test.rerun.cases.is_empty())
         && plan.knobs.get(knobs::SHUFFLE_SEED) == shuffle_seed(&plan.scenario, plan.seed)
-        && super::kernel::verifies_shuffles(&plan.knobs)
 }
 
 /// Joins a program and its arguments into a shell command line, quoting each word as needed.

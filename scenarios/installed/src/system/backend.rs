@@ -239,10 +239,6 @@ impl Backend for Installed {
         Some(plan.erase_plan(run::without_faults(&plan.typed())))
     }
 
-    fn without_kernel_key(&self, plan: &AnyPlan) -> Option<AnyPlan> {
-        Some(plan.erase_plan(crate::spec::kernel::downgrade_to_release_0_5_0(plan.typed())))
-    }
-
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
         explain::advice_without_faults(system_file(setup), verdict)
     }

@@ -207,9 +207,8 @@ fn keep_rounds(
     let end = (last..plan.steps.len()).find(ends_round).map_or(plan.steps.len(), |check| check + 1);
 
     let is_kept = |position: usize| {
-        let only_counts = extent != Extent::Prefix && kind(position) == StepKind::Count;
         let is_disabled = disabled.steps[position].action != plan.steps[position].action;
-        (start..end).contains(&position) && !only_counts && !(is_disabled && position > last)
+        (start..end).contains(&position) && !(is_disabled && position > last)
     };
     let mut cut = disabled.clone();
     for position in (0..plan.steps.len()).rev().filter(|position| !is_kept(*position)) {

@@ -4,7 +4,7 @@
 use std::{fs, path::Path, process::Command};
 
 use crate::{
-    findings::{self, REDIS, trace_of},
+    findings::{self, trace_of},
     place::{Place, assert_contains, expect, succeed},
 };
 
@@ -94,8 +94,7 @@ fn an_image_gives_the_same_failure_from_docker_and_from_its_file() {
     assert_eq!(trace_of(as_user, "plan.toml"), from_docker);
 }
 
-/// A plan with kernel 4. With older ones, a library's address depends on the engine's storage driver.
-const LOST_WRITE: &str = "reenact = 1\nkernel = 4\nscenario = 'faults'\nseed = '1'\nsystem = '''
+const LOST_WRITE: &str = "reenact = 1\nscenario = 'faults'\nseed = '1'\nsystem = '''
 [node.db]\ncommand = 'redis-server --protected-mode no'
 [client]\nwrite = 'redis-cli -e -h db set $KEY $VALUE'\nread = 'redis-cli -e -h db get $KEY'
 [run]\ntime = '3s'\n'''\nsteps = [{ at = '2s', do = 'power-loss', node = 'db', down = '100ms' }]";
@@ -120,8 +119,4 @@ fn a_container_needs_only_the_options_that_doctor_names() {
     // The profile for AppArmor would have to be loaded on this host.
     let narrow = [profile, "--security-opt=apparmor=unconfined", "--user=1000", "--cap-drop=ALL"];
     assert_eq!(trace_of(image.command(&narrow, false), "plan.toml"), plain, "with the seccomp profile");
-
-    // A plan with kernel 1 keeps its trace if the libraries come from the same file system.
-    let with_host_programs = image.command(&[&narrow[..], &["--volume=/usr:/usr:ro"]].concat(), false);
-    assert_eq!(trace_of(with_host_programs, REDIS), trace_of(place.command("plain"), REDIS));
 }

@@ -8,7 +8,6 @@ use std::{
     process::Command,
 };
 
-use machine::kernel::version::NEWEST;
 use tempfile::TempDir;
 
 /// The kinds of `disguise.sh`, besides `plain`.
@@ -47,7 +46,7 @@ impl Place {
 
     /// Writes `plan.toml`.
     pub fn write_plan(&self, system: &str, steps: &str) {
-        let head = format!("reenact = 1\nkernel = {NEWEST}\nscenario = 'faults'\nseed = '1'");
+        let head = "reenact = 1\nscenario = 'faults'\nseed = '1'";
         self.write("plan.toml", &format!("{head}\nsystem = '''\n{system}'''\nsteps = [{steps}]\n"));
     }
 

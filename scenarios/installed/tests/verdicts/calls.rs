@@ -68,6 +68,14 @@ fn a_failed_sync_does_not_lose_what_msync_acknowledges() {
 }
 
 #[test]
+fn a_server_that_retries_a_failed_fsync_loses_its_write() {
+    let (folder, system) = (with_retries(), system("sync-again", ""));
+    let power_loss = "{ at = '3s', do = 'power-loss', node = 'db', down = '100ms' }";
+    folder.expect(&system, power_loss, 0, Fact("call-failed", 0));
+    folder.expect(&system, &format!("{}, {power_loss}", failing("sync", "data")), 1, Fingerprint("no-alarms/"));
+}
+
+#[test]
 fn the_rest_of_a_short_write_fails_and_excuses_an_exit() {
     let folder = with_retries();
     for mode in ["copy", "slow-write"] {

@@ -232,12 +232,10 @@ fn seeds_run_beside_a_slow_baseline_and_start_again_if_it_finds_a_difference() {
 }
 
 #[test]
-fn an_old_plan_has_no_verdict_if_a_known_case_would_hide_another() {
+fn a_known_case_does_not_hide_a_case_whose_name_continues_after_a_dot() {
     let folder = with_cases("check parse true; check parse.large false");
-    let system = format!("{TABLE}[run]\nknown = ['test-passes/fails/parse']\n");
-    let header = "reenact = 1\nkernel = 3\nscenario = 'faults'\nseed = '5'";
-    folder.write("old.toml", &format!("{header}\nsystem = '''{system}'''"));
-    expect(folder.run(&["replay", "old.toml"]), 3, &[Prints("would also hide")]);
+    folder.write("system.toml", &format!("{TABLE}[run]\nknown = ['test-passes/fails/parse']"));
+    expect(folder.line("run system.toml --seed 5"), 1, &[Subject("parse.large")]);
 }
 
 #[test]

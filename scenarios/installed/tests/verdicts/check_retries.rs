@@ -1,10 +1,6 @@
 //! Tests that a check retries only on the machines that have not answered, and still sees the data of all.
 
-use crate::{
-    folder::Folder,
-    outcome::Sign::{Fact, Fingerprint},
-    promises::LOST,
-};
+use crate::{folder::Folder, outcome::Sign::Fact, promises::LOST};
 
 /// Two machines with the same data. Once `b` has restarted, it starts to answer only after two seconds.
 fn system(dump: &str) -> String {
@@ -23,7 +19,6 @@ fn a_check_step_dumps_a_correct_machine_only_once() {
     let steps = "{ at = '1s', do = 'kill', node = 'b', down = '1ms' }, { at = '1.1s', do = 'check' }, \
                  { at = '4.5s', do = 'admin', name = 'count' }";
     Folder::new("").expect(&system, steps, 0, Fact("checked", 1));
-    Folder::new("").on_kernel(3).expect(&system, steps, 1, Fingerprint("invariants/check-fails"));
 }
 
 #[test]

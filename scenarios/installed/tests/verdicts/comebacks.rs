@@ -220,7 +220,6 @@ fn a_fingerprint_keeps_a_quoted_message_and_older_entries_still_match() {
         folder.replay(&format!("{system}known = ['{known}']"), KILL)
     };
     let released = "exit: Error: InvalidData(\"…\")";
-    expect(replay(Folder::new("").on_kernel(3), "other"), 1, &[CauseEnds(released)]);
     for (clause, is_known) in [("", true), (": message \"record is torn\"", true), (": message \"no entry\"", false)] {
         let found = replay(Folder::new(""), &format!("{released}{clause}"));
         assert_eq!(found.run()["known"], is_known, "{found}");

@@ -8,8 +8,6 @@ use std::{
     process::Stdio,
 };
 
-use machine::kernel::version::NEWEST;
-
 use crate::{
     folder::{CLIENT, Folder, SERVER},
     outcome::{
@@ -61,7 +59,7 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
         let mut lost = 0;
         for seed in 1..=8 {
             let plan = format!(
-                "reenact = 1\nkernel = {NEWEST}\nscenario = \"faults\"\nseed = \"{seed}\"\nsystem = '''\n{system}'''\nsteps = [{steps}]\n"
+                "reenact = 1\nscenario = \"faults\"\nseed = \"{seed}\"\nsystem = '''\n{system}'''\nsteps = [{steps}]\n"
             );
             fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
             let found = folder.line("replay plan.toml --bisect");
@@ -183,7 +181,7 @@ fn a_server_without_timeouts_waits_for_ever_on_a_forgotten_connection() {
     let folder = Folder::new("");
     let run = |kind: &str, at: &str| {
         let plan = format!(
-            "reenact = 1\nkernel = {NEWEST}\nscenario = \"faults\"\nseed = \"1\"\nsystem = '''\n[node.db]\ncommand = \"/here/keeper serve log\"\n\
+            "reenact = 1\nscenario = \"faults\"\nseed = \"1\"\nsystem = '''\n[node.db]\ncommand = \"/here/keeper serve log\"\n\
              [client]\ncommand = \"bash -c 'exec 3<>/dev/tcp/db/7000; printf a >&3; sleep 3'; ./keeper get db a || true\"\ndump = \"/here/keeper dump db\"\n'''\n\
              steps = [{{ at = \"{at}\", do = \"{kind}\", from = \"client\", to = \"db\" }}]\n"
         );

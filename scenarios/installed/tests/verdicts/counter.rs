@@ -102,11 +102,6 @@ fn a_lone_thread_that_allocates_while_it_polls_gets_the_counter() {
     with_polls("").expect(&test_file("./polls allocate"), "", 0, Passed(1));
 }
 
-#[test]
-fn an_earlier_kernel_ends_a_wait_without_the_counter() {
-    with_polls("").on_kernel(3).expect(&test_file("./polls short"), "", 0, Passed(1));
-}
-
 const JAVA: &str = "public class Race extends Thread {
     static boolean isLocked; static int count;
     static void add() { count++; }

@@ -7,7 +7,7 @@ use crate::{
     folder::Folder,
     outcome::{
         Outcome,
-        Sign::{Explored, Fingerprint, Is, Met, Prints, Quotes, Says},
+        Sign::{Explored, Fingerprint, Met, Prints, Quotes, Says},
         expect, items,
     },
     wording,
@@ -102,22 +102,6 @@ fn shards_have_the_same_plans_and_merge_adds_their_hits() {
     expect(folder.line("report sum"), 0, &[]);
     let page = fs::read_to_string(folder.path("sum/index.html")).expect("`report` writes the page");
     assert!(wording::CRASH_POINTS_ON_PAGE.iter().all(|text| page.contains(text)), "{page}");
-}
-
-#[test]
-fn a_point_that_does_not_come_is_not_counted() {
-    let folder = system("", "");
-    let system = fs::read_to_string(folder.path("system.toml")).expect("it exists");
-    let steps = "{ at = '0s', do = 'kill', node = 'db' }, \
-                 { after = 1, on = { fact = 'file-removed' }, within = '2s', do = 'kill', node = 'same' }, \
-                 { after = 2, do = 'count', in = 'start', subject = 'removal', way = 'kill' }";
-    let never_came = Is("/explored/0/situations/start", r#"{"total": 1, "hit": {}, "never_came": ["removal"]}"#);
-    let hit = Is("/explored/0/situations/start", r#"{"total": 1, "hit": {"removal": {"kill": 1}}, "never_came": []}"#);
-    for (start, sign) in [("", never_came), ("touch a; rm a; ", hit)] {
-        folder.write_plan(&system.replace("exec ", &format!("{start}exec ")), steps);
-        let corpus = format!("corpus{}", start.len());
-        expect(folder.line(&format!("fuzz --plan plan.toml --seeds 1..1 --corpus {corpus}")), 0, &[sign]);
-    }
 }
 
 #[test]

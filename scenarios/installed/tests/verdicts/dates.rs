@@ -48,6 +48,4 @@ fn once_runs_at_the_date() {
     let system = "[node.db]\nonce = 'date +%F > day'\ncommand = 'grep $(date +%F) day && exec sleep 1d'\n\
                   [run]\ntime = '2s'\ndate = 2031-05-06\n";
     Folder::new("").expect(system, POWER_LOSS, 0, All(&[]));
-    // The plans of earlier releases keep their disks.
-    Folder::new("").on_kernel(2).expect(system, POWER_LOSS, 3, All(&[]));
 }

@@ -6,7 +6,6 @@ use std::{
     process::Command,
 };
 
-use machine::kernel::version::NEWEST;
 use tempfile::TempDir;
 
 use crate::outcome::{Outcome, Sign};
@@ -34,16 +33,15 @@ pub fn one_line(text: &str) -> String {
 /// A temporary directory, and the settings of the plans that a test writes into it.
 pub struct Folder {
     directory: TempDir,
-    kernel: u32,
     knobs: String,
     explains: bool,
 }
 
 impl Folder {
-    /// A folder with this text as `system.toml`. Its plans run on the newest kernel, as the plans of users do.
+    /// A folder with this text as `system.toml`.
     pub fn new(system: &str) -> Self {
         let directory = tempfile::tempdir().expect("a folder can be made");
-        let folder = Self { directory, kernel: NEWEST, knobs: String::new(), explains: false };
+        let folder = Self { directory, knobs: String::new(), explains: false };
         for (name, program) in [("keeper", env!("CARGO_BIN_EXE_keeper")), ("prisoner", env!("CARGO_BIN_EXE_prisoner"))]
         {
             std::os::unix::fs::symlink(program, folder.path(name)).expect("the folder is writable");
@@ -55,11 +53,6 @@ impl Folder {
     /// An empty folder whose plans have these knobs.
     pub fn with_knobs(knobs: &str) -> Self {
         Self { knobs: format!("knobs = {{ {knobs} }}\n"), ..Self::new("") }
-    }
-
-    /// Makes the plans of this folder run on an older kernel. Only tests of that version need this.
-    pub fn on_kernel(self, kernel: u32) -> Self {
-        Self { kernel, ..self }
     }
 
     /// Makes commands search for the guilty fault and the lost writes of a failure, as they do for users. Other tests
@@ -145,7 +138,7 @@ impl Folder {
     /// Writes a plan with a system file and steps as `plan.toml`.
     pub fn write_plan(&self, system: &str, steps: &str) {
         let system = serde_json::to_string(system).expect("a text is plain data");
-        let head = format!("reenact = 1\nkernel = {}\nscenario = 'faults'\nseed = '1'\n{}", self.kernel, self.knobs);
+        let head = format!("reenact = 1\nscenario = 'faults'\nseed = '1'\n{}", self.knobs);
         self.write("plan.toml", &format!("{head}system = {system}\nsteps = [{steps}]\n"));
     }
 

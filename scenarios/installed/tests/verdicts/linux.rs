@@ -1,8 +1,6 @@
 //! Tests behaviour of Linux that ordinary servers rely on: clocks with jitter, direct I/O, rare calls, several CPUs and
 //! sanitizers.
 
-use machine::kernel::version::NEWEST;
-
 use crate::{
     compilers::built,
     folder::Folder,
@@ -12,9 +10,6 @@ use crate::{
     },
 };
 
-/// The last version without these fixes.
-const OLD_KERNEL: u32 = 4;
-
 /// A system that becomes ready only if `command` succeeds.
 fn succeeding(command: &str) -> String {
     format!(
@@ -23,31 +18,28 @@ fn succeeding(command: &str) -> String {
     )
 }
 
-/// Demands that the C program succeeds with each argument on the newest kernel, and with none on the old one.
-fn assert_fixed(source: &str, arguments: &[&str]) {
-    let mut folder = built(("server.c", source), "cc", &[]);
-    for kernel in [NEWEST, OLD_KERNEL] {
-        folder = folder.on_kernel(kernel);
-        for argument in arguments {
-            let found = folder.replay(&succeeding(&format!("/here/server {argument}")), "");
-            assert_eq!(found.has(Passed(1)), kernel == NEWEST, "{argument} on kernel {kernel}: {found}");
-        }
+/// Demands that the C program succeeds with each argument.
+fn assert_succeeds(source: &str, arguments: &[&str]) {
+    let folder = built(("server.c", source), "cc", &[]);
+    for argument in arguments {
+        let found = folder.replay(&succeeding(&format!("/here/server {argument}")), "");
+        assert!(found.has(Passed(1)), "{argument}: {found}");
     }
 }
 
 #[test]
 fn rare_calls_behave_as_on_linux() {
-    assert_fixed(include_str!("probe.c"), &["futex", "peek", "signal", "urgent", "unread", "timer", "chown"]);
+    assert_succeeds(include_str!("probe.c"), &["futex", "peek", "signal", "urgent", "unread", "timer", "chown"]);
 }
 
 #[test]
 fn clocks_have_enough_jitter_for_an_entropy_source() {
-    assert_fixed(include_str!("jitter.c"), &["rdtsc", "clock"]);
+    assert_succeeds(include_str!("jitter.c"), &["rdtsc", "clock"]);
 }
 
 #[test]
 fn direct_io_checks_its_alignment() {
-    assert_fixed(include_str!("direct.c"), &["write-address", "read-address", "parts", "fcntl"]);
+    assert_succeeds(include_str!("direct.c"), &["write-address", "read-address", "parts", "fcntl"]);
 }
 
 /// Renews a lease of one second with a direct write.

@@ -55,12 +55,6 @@ fn a_loop_with_rare_calls_does_not_stop_the_clock() {
     folder.write("system.toml", "[node.db]\ncommand = 'sleep 3; exec /here/loops rarely'\n[run]\nfaults = []\n");
     let found = folder.outcome(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
     expect(found, 0, &[Passed(1)]);
-    folder.on_kernel(3).expect(
-        &looping("rarely"),
-        "",
-        3,
-        All(&[Says(wording::STOPS_CLOCK), Quotes("`count_with_rare_calls`")]),
-    );
 }
 
 #[test]
@@ -99,20 +93,13 @@ fn a_procedure_hides_no_endless_loop() {
 #[test]
 #[ignore = "night: it computes for two minutes"]
 fn a_server_that_counts_for_ever_beside_another_thread_is_a_failure() {
-    with_program().on_kernel(3).expect(&looping("beside"), "", 1, Class("liveness"));
     with_program().expect(&looping("beside"), "", 1, All(&[Class("liveness"), Quotes("`count_beside_thread`")]));
 }
 
 #[test]
 #[ignore = "night: it computes for twenty seconds"]
-fn a_loop_that_another_thread_ends_has_a_verdict_only_with_the_counter() {
+fn a_loop_that_another_thread_ends_passes() {
     with_program().expect(&looping("waits"), "", 0, Passed(1));
-    with_program().on_kernel(3).expect(
-        &looping("waits"),
-        "",
-        3,
-        All(&[Class("harness"), Quotes("`count_beside_thread`")]),
-    );
 }
 
 fn looping(name: &str) -> String {

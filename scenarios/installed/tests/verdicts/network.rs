@@ -57,11 +57,10 @@ fn a_wrong_srv_record_gets_its_remedy() {
 }
 
 #[test]
-fn on_the_first_kernel_only_plans_with_the_knob_have_a_name_server_and_addresses() {
+fn machines_have_a_name_server_and_addresses() {
     let system = with_script("echo \"$NODE <$ADDRESS> <$ADDRESSES> <$PEER_ADDRESSES>\"; /here/keeper dig db-1 1", "");
     let texts = ["db-2 <10.0.0.2> <10.0.0.1 10.0.0.2> <10.0.0.1>", "db-1: 0 [<10><0><0><1>]"];
-    expect(Folder::with_knobs("name-server = true").on_kernel(1).log(&system, ""), 0, &texts.map(Prints));
-    expect(Folder::new("").on_kernel(1).log(&system, ""), 0, &["db-2 <> <> <>", "there is no name server"].map(Prints));
+    expect(Folder::new("").log(&system, ""), 0, &texts.map(Prints));
 }
 
 #[test]

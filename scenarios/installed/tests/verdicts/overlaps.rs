@@ -31,7 +31,6 @@ fn a_machine_is_lost_during_a_command_unless_a_table_is_exclusive() {
     expect(Folder::new("").replay(&system(99, "", "", "do = 'stop'"), BOTH), 0, &[]);
     expect(Folder::new("").replay(&system(99, "exclusive = true", "", "do = 'lose'"), BOTH), 0, &[]);
     expect(Folder::new("").replay(&system(99, "", "exclusive = true", "do = 'lose'"), BOTH), 0, &[]);
-    expect(Folder::new("").on_kernel(4).replay(&system(99, "", "", "do = 'lose'"), BOTH), 0, &[]);
 }
 
 #[test]
@@ -69,5 +68,4 @@ fn a_retry_does_not_hide_replicas_that_disagree() {
     expect(Folder::new("").replay(&system("db-1", ""), step), 0, &[gap]);
     expect(Folder::new("").replay(&system("nothing", "atomic = true"), step), 0, &[Not(&gap)]);
     expect(Folder::new("").replay(&system("nothing", ""), step), 0, &[Not(&gap)]);
-    expect(Folder::new("").on_kernel(4).replay(&system("db-1", ""), step), 0, &[Not(&gap)]);
 }

@@ -1,4 +1,4 @@
-// Reacts correctly to a failed sync or a short write, in the way that its argument names.
+// Reacts to a failed sync or a short write, in the way that its argument names. Only `sync-again` is wrong.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdio.h>
@@ -18,6 +18,7 @@ int main(int argc, char **argv) {
     int file = open("/disk/data", O_RDWR | O_CREAT, 0644);
     if (pread(file, buffer, 1, OFFSET) == 1) {
         printf("after the boot: %d\n", buffer[0]);
+        if (MODE("sync-again") && buffer[0] != 7) puts("PANIC");
         pause();
     }
     write(file, buffer, sizeof buffer);
@@ -35,6 +36,9 @@ int main(int argc, char **argv) {
         write(target, buffer, 4 * PAGE);
         sleep(2);
         if (write(target, buffer, 2 * PAGE) < 0) return puts("giving up");
+    } else if (MODE("sync-again")) {
+        pwrite(file, "\7", 1, OFFSET);
+        while (fsync(file) < 0) {}
     } else if (MODE("read-only")) {
         char *memory = map(file, PROT_READ);
         pwrite(file, "\7", 1, OFFSET);

@@ -22,10 +22,9 @@ fn system(arms: &str) -> String {
 #[test]
 fn shrinking_begins_with_the_last_round() {
     let folder = Folder::new("");
-    let count = "do = 'count', in = 'work', subject = 'db', way = 'kill'";
     let pauses = (0..12).map(|at| format!("{{ at = '{at}00ms', do = 'pause', node = 'db', for = '1ms' }}, "));
     let steps = format!(
-        "{}{{ at = '2s', do = 'check' }}, {{ after = 13, do = 'kill', node = 'db' }}, {{ after = 14, {count} }}",
+        "{}{{ at = '2s', do = 'check' }}, {{ after = 13, do = 'kill', node = 'db' }}, {{ after = 14, do = 'mark' }}",
         pauses.collect::<String>()
     );
     folder.write_plan(&system("touch armed"), &steps);

@@ -24,9 +24,3 @@ fn an_extra_command_does_not_change_the_random_bytes_of_others() {
     drawn.dedup();
     assert_eq!(drawn.len(), 4, "{drawn:?}");
 }
-
-#[test]
-fn the_programs_of_an_old_plan_share_their_random_bytes() {
-    let folder = Folder::new("").on_kernel(3);
-    assert_ne!(draws(&folder, ""), draws(&folder, EXTRA_DRAW));
-}

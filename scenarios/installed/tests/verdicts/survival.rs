@@ -222,8 +222,6 @@ fn a_comparison_of_states_outlasts_time_with_a_client_that_prints_its_history() 
     let folder = Folder::with_knobs("overtime = '30s'");
     folder.expect(&system(""), steps, 0, CheckedTimes("survives", 1));
     folder.expect(&system("--invents"), steps, 1, Quotes("+ ghost ghost"));
-    // A plan of an earlier release still ends at `time`.
-    folder.on_kernel(2).expect(&system("--invents"), steps, 3, All(&[]));
 }
 
 #[test]

@@ -41,12 +41,6 @@ fn a_rerun_cannot_hide_the_damage_of_an_interrupted_command() {
             folder.expect(&system(ATOMIC, ""), &steps, 0, All(&[Fact("admin-ended", 1), Not(&Idle(3))]));
         }
     }
-    folder.on_kernel(3).expect(
-        &system(IN_PLACE, ""),
-        &interrupted_by("'kill', down = '1s'"),
-        0,
-        Fact("admin-ended", 1),
-    );
 }
 
 #[test]

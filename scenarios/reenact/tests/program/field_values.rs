@@ -52,7 +52,7 @@ fn an_impossible_value_is_refused_and_a_saved_plan_with_one_opens_but_never_pass
 fn a_step_of_installed_programs_can_wait_only_for_names_of_its_system() {
     let plan = |on: &str| {
         format!(
-            "reenact = 1\nscenario = 'hand-written'\nseed = '1'\nkernel = 3\nsystem = '''\n\
+            "reenact = 1\nscenario = 'hand-written'\nseed = '1'\nsystem = '''\n\
              [node.db]\ncommand = 'exec sleep 100'\nready = 'true'\n[admin.compact]\ncommand = 'true'\n\
              [run]\ntime = '1s'\n'''\nsteps = [{{ at = '10ms', do = 'admin', name = 'compact' }},\n\
              {{ on = {{ {on} }}, within = '1s', do = 'kill', node = 'db' }}]\n"

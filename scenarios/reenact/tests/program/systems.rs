@@ -52,7 +52,7 @@ fn one_replay_runs_the_plans_of_both_systems_with_other_seeds() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     write(folder.path(), "store.toml", QUIET);
     let header = "reenact = 1\nscenario = 'hand-written'\nseed = '1'\n";
-    write(folder.path(), "test.toml", &format!("{header}kernel = 3\nsystem = \"[test]\\ncommand = 'true'\"\n"));
+    write(folder.path(), "test.toml", &format!("{header}system = \"[test]\\ncommand = 'true'\"\n"));
     let arguments = ["replay", "store.toml", "test.toml", "--present", "--seeds", "1..1"];
     let text = stdout(&reenact(folder.path(), &arguments), 0);
     assert!(text.contains("store.toml:") && text.contains("test.toml:"), "{text}");

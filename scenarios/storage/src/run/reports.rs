@@ -73,7 +73,7 @@ fn ended(boot: &Boot, may_fail: bool) -> Option<Failure> {
     let crash = |check, detail: String| Some(Failure { class: Class::Crash, check, detail: detail + &last });
     match &boot.ended {
         // The machine runs static programs, too.
-        Ended::Exited(0) | Ended::Static => None,
+        Ended::Exited(0) => None,
         Ended::Exited(_) | Ended::Killed(ABORT) if may_fail => None,
         Ended::Exited(status) => crash("exits", format!("the program ended with status {status}")),
         Ended::Killed(signal) => crash("signals", format!("the program died by signal {signal}")),

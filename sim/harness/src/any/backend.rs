@@ -274,13 +274,6 @@ pub trait Backend: Sync {
         None
     }
 
-    /// Returns the plan as release 0.5.0 would write it, without the `kernel` key (the version of the simulated
-    /// kernel), which that release rejects. `compare` falls back to this form for an old build. Returns `None` if the
-    /// system's plans never contain the key.
-    fn without_kernel_key(&self, _plan: &AnyPlan) -> Option<AnyPlan> {
-        None
-    }
-
     /// Returns an extra line of advice for the report when the plan also fails without its faults, with this `verdict`.
     fn advice_without_faults(&self, _setup: &AnyPlan, _verdict: &Verdict) -> Option<String> {
         None

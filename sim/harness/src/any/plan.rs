@@ -9,6 +9,7 @@ use super::{AnyPlanner, AnySystem};
 use crate::{
     evidence::{Evidence, Row},
     failure::FailureDetails,
+    migrate::kernel,
     plan::{
         Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, file_times::FileTimes, files::UsedFiles,
         measured::MeasuredTest, written::WrittenBytes,
@@ -52,6 +53,8 @@ pub struct AnyPlan {
     pub(crate) measured: Option<Arc<MeasuredTest>>,
     /// The knobs and steps of that test if the plan was edited since. They may still find the bug.
     pub(crate) outdated_test: Option<Arc<str>>,
+    /// Why the seed may not reproduce the recorded run, if the plan comes from an older kernel or release.
+    pub(crate) outdated_seed: Option<String>,
     /// The typed plan, with its setup, settings and steps.
     pub(crate) body: Arc<PlanBody>,
     /// Whether this is the plan of a failed recording run (a run that finds places to inject faults). Such a plan is
@@ -114,6 +117,7 @@ impl AnyPlan {
             needs: None,
             measured: None,
             outdated_test: None,
+            outdated_seed: None,
             body: Arc::new(PlanBody {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
@@ -170,15 +174,20 @@ impl AnyPlan {
     /// Fills in the subtables of `[recorded]` from the plan's source text. The typed [`Plan`] has no fields for them.
     pub(super) fn with_recorded_tables(mut self, text: &str) -> Result<Self, PlanError> {
         let mut needs = None;
-        if self.recorded.is_some() {
+        if let Some(recorded) = &self.recorded {
+            self.outdated_seed = kernel::why_seed_is_outdated(text, recorded);
             self.used_files = Arc::new(UsedFiles::from_plan_text(text)?);
             self.failure_details = FailureDetails::from_plan_text(text)?.map(Arc::new);
             self.file_times = Arc::new(FileTimes::from_plan_text(text)?);
             self.written = WrittenBytes::from_plan_text(text)?.map(Arc::new);
             needs = Needs::from_plan_text(text)?;
-            let is_current = |test: &MeasuredTest| test.hash == self.hash_of(test) && self.plan_of(test).is_some();
+            // A migration changes how the plan prints, but is not an edit.
+            let stored = kernel::text_as_printed(text).unwrap_or_default();
+            let is_unedited = |test: &MeasuredTest| [self.hash_of(test), test.hash_with(&stored)].contains(&test.hash);
             match MeasuredTest::from_plan_text(text)? {
-                Some(test) if is_current(&test) => self.measured = Some(Arc::new(test)),
+                Some(test) if is_unedited(&test) && self.plan_of(&test).is_some() => {
+                    self.measured = Some(Arc::new(MeasuredTest { hash: self.hash_of(&test), ..test }));
+                }
                 test => self.outdated_test = test.and_then(|test| test.stronger).map(Into::into),
             }
         }

@@ -202,7 +202,7 @@ impl<S: System> TypedOperations for PhantomData<S> {
 
     fn head_text(&self, plan: &AnyPlan) -> String {
         let plan = plan.typed::<S>();
-        let mut knobs = Knobs::default().with_kernel(plan.knobs.kernel());
+        let mut knobs = Knobs::default();
         knobs.without_checks.clone_from(&plan.knobs.without_checks);
         let text = Plan { knobs, trigger: Vec::new(), steps: Vec::new(), recorded: None, ..plan }.to_string();
         let setup_start = S::Setup::KEYS.iter().filter_map(|key| text.find(&format!("\n{key} = "))).min();

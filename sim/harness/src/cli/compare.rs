@@ -75,20 +75,10 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
         ComparedSides::from_arguments(systems, &before, &args.scenarios)?;
     input::validate_names("fact", args.per.as_slice(), tested.system.vocabulary.facts.iter().map(|fact| fact.name))?;
     let tested = tested.for_costs();
-    let mut plans = tested.plans(scenarios, args.seeds, &GenerateOptions::default())?;
+    let plans = tested.plans(scenarios, args.seeds, &GenerateOptions::default())?;
 
     let bar = progress::bar(2 * plans.len() as u64);
-    let mut old_results = old.run(&plans, args.pool.pool(tested.system), &bar);
-    // Release 0.5.0 rejects the plan key `kernel`, so retry without it. Both sides then use that release's kernel.
-    if old_results.is_err()
-        && old.program.is_some()
-        && let Some(compatible) = plans.iter().map(|plan| tested.system.backend.without_kernel_key(plan)).collect()
-    {
-        plans = compatible;
-        bar.reset();
-        old_results = old.run(&plans, args.pool.pool(tested.system), &bar);
-    }
-    let old_results = old_results?;
+    let old_results = old.run(&plans, args.pool.pool(tested.system), &bar)?;
     let new_results = new.run(&plans, args.pool.pool(tested.system), &bar)?;
     bar.finish_and_clear();
 

@@ -196,11 +196,10 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
             }
             run_once(&args, system, &regressions, None, &[])?
         }
-        None if args.present => {
+        None => {
             let tests = regression_tests(&args, systems, &saved, &regressions)?;
-            run_once(&args, system, &regressions, None, &tests)?
+            run_once(&args, system, &regressions, (!args.present).then_some(&saved), &tests)?
         }
-        None => run_once(&args, system, &regressions, Some(&saved), &[])?,
     };
 
     let status = if interrupt::happened() { exit::INTERRUPTED } else { status };
@@ -213,7 +212,7 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
 }
 
 /// Returns the test with which each plan continues if its own seed does not fail. Only recorded failures have
-/// one, and only if no option asks for a single run.
+/// one, and only if no option asks for a single run. Without `--present`, their seeds must also be outdated.
 fn regression_tests(
     args: &Args,
     systems: Systems,
@@ -223,6 +222,10 @@ fn regression_tests(
     let test = |(plan, regression): (&AnyPlan, &RegressionPlan)| {
         let has_failure = plan.recorded.as_ref().is_some_and(|recorded| recorded.class.is_violation());
         let has_test = has_failure && !args.is_for_one_run();
+        if !args.present {
+            let is_needed = has_test && plan.outdated_seed.is_some();
+            return Ok(is_needed.then(|| RegressionTest::new(plan, RegressionPlan::pinned(&plan.regression_test()))));
+        }
         has_test.then(|| args.build.test_for(systems, plan, regression)).transpose()
     };
     saved.iter().zip(regressions).map(test).collect()
@@ -301,8 +304,10 @@ fn run_once(
     let (pool, mut results) = run_plans(args, system, &plans)?;
     let mut pending = Vec::new();
     for (position, done) in results.iter_mut().enumerate() {
-        let Some(done) = done.as_mut().filter(|_| plans[position].recorded.is_none()) else { continue };
-        regressions[position].validate_pass(&mut done.result);
+        let Some(done) = done else { continue };
+        if plans[position].recorded.is_none() {
+            regressions[position].validate_pass(&mut done.result);
+        }
         if let Some(Some(test)) = tests.get(position)
             && test.needs_more_seeds(&done.result)
         {
@@ -325,7 +330,11 @@ fn run_once(
         let replayed = ReplayedRun { file, plan, regression, differences: differences.as_deref() };
         if let Some(tested) = tested.remove(&(done.number as usize)) {
             let (assessment, entry) = regression::report(args, pool, &replayed, tested, done)?;
-            assessments.push(assessment);
+            if differences.is_some() {
+                worst = exit::worse(&PRECEDENCE, worst, assessment.status);
+            } else {
+                assessments.push(assessment);
+            }
             entries.push(entry);
             continue;
         }

@@ -221,9 +221,7 @@ knob_types! {
 pub struct Knobs {
     /// The definition and value of each knob that is set, keyed by its row in the system's knob table.
     set: BTreeMap<usize, (&'static KnobSpec, KnobValue)>,
-    /// The version of the simulated kernel, or `None` if the system has no such versions.
-    kernel: Option<u32>,
-    /// The plan's `without-checks` key. Like the kernel, it is here because [`Plan`](super::Plan) cannot gain fields.
+    /// The plan's `without-checks` key. It is here because [`Plan`](super::Plan) cannot gain fields.
     pub(crate) without_checks: Vec<String>,
 }
 
@@ -231,17 +229,6 @@ impl Knobs {
     /// Whether the plan disables any checker.
     pub fn disables_checks(&self) -> bool {
         !self.without_checks.is_empty()
-    }
-
-    /// Returns the version of the simulated kernel, or `None` if the system has no such versions.
-    pub fn kernel(&self) -> Option<u32> {
-        self.kernel
-    }
-
-    /// Replaces the version of the simulated kernel.
-    #[must_use]
-    pub fn with_kernel(self, kernel: Option<u32>) -> Self {
-        Self { kernel, ..self }
     }
 
     /// Returns the value that the plan sets for `knob`, or else its default.
@@ -292,8 +279,7 @@ impl Knobs {
         self.set.retain(|_, (spec, _)| spec.name != name);
     }
 
-    /// Parses a plan's `knobs` table, and rejects unknown names and out-of-range values. The caller sets the kernel
-    /// version.
+    /// Parses a plan's `knobs` table, and rejects unknown names and out-of-range values.
     pub(super) fn read(
         fields: &Fields<'_, '_>,
         table: &'static [KnobSpec],

@@ -11,7 +11,6 @@ use super::{
     action::Action as _,
     error::{PlanError, Problem},
     field::{Context, Fields, Spot},
-    kernel,
     knobs::Knobs,
     recorded::Recorded,
     spaces,
@@ -54,6 +53,7 @@ impl<S: System> Plan<S> {
         let normalized = spaces::normalize(text);
         let mut document = parse_toml(text, &normalized)?;
         migrate::plans::replace::<S>(document.get_mut());
+        S::Setup::migrate(document.get_mut());
 
         let mut context = Context { text, vocabulary, nodes: Vec::new(), endpoints: Vec::new() };
         let setup = read_setup::<S>(&document, &context)?;
@@ -83,7 +83,6 @@ impl<S: System> Plan<S> {
         };
         let checkers: Vec<&str> = S::checks().iter().map(|check| check.name).collect();
         knobs.without_checks = read_names(fields, "without-checks", "checker", &checkers)?;
-        let kernel = S::Setup::KERNELS.map(|kernels| kernels.read(fields, &scenario, &knobs)).transpose()?;
         let history = fields.spot("history").map(|spot| spot.word("history", &vocabulary.histories)).transpose()?;
 
         Ok(Self {
@@ -93,7 +92,7 @@ impl<S: System> Plan<S> {
             defects: read_names(fields, "defects", "defect", &vocabulary.defects)?,
             test_defects: read_names(fields, "test-defects", "test defect", &vocabulary.test_defects)?,
             setup,
-            knobs: knobs.with_kernel(kernel),
+            knobs,
             trigger: read_triggers::<S>(fields)?,
             steps: read_steps::<S>(fields)?,
             recorded: fields.spot("recorded").map(|spot| Recorded::read(&spot)).transpose()?,
@@ -153,9 +152,6 @@ fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>)
     let mut allowed_keys: Vec<&str> = COMMON_KEYS.iter().chain(S::Setup::KEYS).copied().collect();
     if system_has_name {
         allowed_keys.push(SYSTEM_NAME_KEY);
-    }
-    if S::Setup::KERNELS.is_some() {
-        allowed_keys.push(kernel::KEY);
     }
 
     let Some(version_spot) = fields.spot("reenact") else {

@@ -8,7 +8,6 @@ use std::fmt;
 use super::{
     FORMAT, Plan, SYSTEM_NAME_KEY,
     field::{quote, write_list},
-    kernel,
 };
 use crate::system::{Setup, System};
 
@@ -17,9 +16,6 @@ impl<S: System> fmt::Display for Plan<S> {
         let mut out = format!("reenact = {FORMAT}\n");
         if !S::NAME.is_empty() {
             write_key(&mut out, SYSTEM_NAME_KEY, |out| quote(S::NAME, out));
-        }
-        if let Some(version) = self.knobs.kernel() {
-            write_key(&mut out, kernel::KEY, |out| out.push_str(&version.to_string()));
         }
         write_key(&mut out, "scenario", |out| quote(&self.scenario, out));
         if let Some(history) = &self.history {

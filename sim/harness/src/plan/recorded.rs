@@ -3,8 +3,7 @@
 //! `replay` compares a new run with this table. It always compares the class, checker and fingerprint. It compares the
 //! step and trace hash only if the build is the same.
 //!
-//! The table's values never affect a run. Its presence matters in one case: if a plan has the table but no `kernel`
-//! key, an earlier release saved it, so it runs on that release's kernel. See the `kernel` module.
+//! The table's values never affect a run.
 
 use super::{
     error::{PlanError, Problem},

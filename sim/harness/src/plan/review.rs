@@ -6,12 +6,13 @@
 use super::{Action as _, Fields, Plan, PlanError, Vocabulary, When, read_file, step::FactValue};
 use crate::{
     event::path_matches,
+    migrate::kernel,
     system::{Setup as _, System},
 };
 
 /// A note for the user about a plan, which does not stop the plan from running.
 pub(crate) enum Remark {
-    /// A one-line suggestion, such as to select a newer kernel.
+    /// A one-line suggestion.
     Hint(String),
     /// A mistake that is only a warning, because the plan is saved or still works.
     Mistake(PlanError),
@@ -38,10 +39,8 @@ impl<S: System> Plan<S> {
                 }
             }
 
-            if let Some(kernels) = S::Setup::KERNELS
-                && let Some(hint) = kernels.hint(fields, &self.scenario, &self.knobs)
-            {
-                remarks.push(Remark::Hint(hint));
+            if self.recorded.is_none() {
+                remarks.extend(kernel::older_kernel(text).map(Remark::Hint));
             }
             Ok(remarks)
         })

@@ -63,6 +63,8 @@ pub struct RegressionPlan {
     /// Whether the plan runs with as many seeds as it takes to collect enough passes. Other seeds may then vary more
     /// than the seed, such as delays, and any share of them may miss their events.
     pub is_sampled: bool,
+    /// See [`AnyPlan::outdated_seed`].
+    pub outdated_seed: Option<String>,
 }
 
 /// The reason why a run does not count as a test of a saved plan's failure.
@@ -85,6 +87,7 @@ impl RegressionPlan {
             differences: Vec::new(),
             changed_settings: Vec::new(),
             is_sampled: false,
+            outdated_seed: plan.outdated_seed.clone(),
         }
     }
 

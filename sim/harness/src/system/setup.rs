@@ -11,8 +11,8 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     /// The top-level plan keys of these sections, in the order in which they are printed.
     const KEYS: &'static [&'static str];
 
-    /// The versions of the simulated Linux kernel, if this system's plans specify one.
-    const KERNELS: Option<crate::plan::KernelVersions> = None;
+    /// The knobs that record how a run went, and that shrinking must not reset.
+    const KEPT_KNOBS: &'static [&'static str] = &[];
 
     /// The kinds of steps that take effect even if their event never occurs.
     const STEPS_WITH_OPTIONAL_EVENT: &'static [&'static str] = &[];
@@ -20,6 +20,9 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     /// Alternative names for kinds of steps, as `(alias, name that Reenact writes)`. Unlike an outdated name, an alias
     /// does not make commands suggest the other name.
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = &[];
+
+    /// Updates the TOML tree of a plan that an earlier release may have stored, before it is parsed.
+    fn migrate(_plan: &mut toml::de::DeTable<'_>) {}
 
     /// Parses the sections from the top level of a plan.
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError>;

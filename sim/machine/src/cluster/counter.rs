@@ -6,38 +6,33 @@
 
 use std::{collections::BTreeMap, fs, io, time::Duration};
 
-use super::{Cluster, HostId, limits::last_seen_suffix};
+use super::{Cluster, HostId};
 use crate::{
     MachineError, control, isolate,
     kernel::{
         counter::{Counter, CounterEnd, ENDLESS_TICKS, TICK_NS},
         outside::REAL_PROC,
         schedule::HARNESS,
-        version::Fix,
     },
-    progress::EndlessLoop,
 };
 
 /// A run starts again with the counter if a thread that does not count uses this much CPU time without a system call.
 /// A loop that is provably idle has the same effect much sooner.
-const UNCOUNTED_CPU_TIME: Duration = Duration::from_secs(3);
+pub(super) const UNCOUNTED_CPU_TIME: Duration = Duration::from_secs(3);
 
 /// The host that replays a plan may be this many times slower than the one that saved it.
 const SLOWER_HOST_FACTOR: u32 = 10;
 
 impl Cluster {
     /// Makes each process on a machine count its jumps once it has something to poll, such as a second thread. Call it
-    /// before the first program starts. Kernel versions without the counter ignore this.
+    /// before the first program starts.
     pub fn count_jumps_on(&mut self, host: HostId) {
-        if self.has_jump_counter() {
-            self.counter().hosts |= 1 << host;
-        }
+        self.counter().hosts |= 1 << host;
     }
 
-    /// Makes all processes count their jumps. Call it before the first program starts. Kernel versions without the
-    /// counter ignore this.
+    /// Makes all processes count their jumps. Call it before the first program starts.
     pub fn count_all_jumps(&mut self) {
-        self.counter().counts_all = self.has_jump_counter();
+        self.counter().counts_all = true;
     }
 
     /// Whether all processes count their jumps, either on request or because the run had to start again.
@@ -45,18 +40,11 @@ impl Cluster {
         self.counter().counts_all
     }
 
-    /// Whether the run's kernel version has the jump counter.
-    pub fn has_jump_counter(&mut self) -> bool {
-        self.memory.kernel().schedule.has_fix(Fix::JumpCounter)
-    }
-
     /// Declares that the same run has finished before without starting again. Its long computations then get more time,
     /// so that a slower host does not take them for polling loops.
     pub fn expect_no_restart(&mut self) {
-        if self.has_jump_counter() {
-            self.memory.stuck_cpu_time = UNCOUNTED_CPU_TIME * SLOWER_HOST_FACTOR;
-            self.limits.standstill = self.limits.standstill.and_then(|limit| limit.checked_mul(SLOWER_HOST_FACTOR));
-        }
+        self.memory.stuck_cpu_time = UNCOUNTED_CPU_TIME * SLOWER_HOST_FACTOR;
+        self.limits.standstill = self.limits.standstill.and_then(|limit| limit.checked_mul(SLOWER_HOST_FACTOR));
     }
 
     /// From now on, a loop that needs the counter is an error, because the run has had effects that cannot be repeated.
@@ -77,17 +65,11 @@ impl Cluster {
         self.memory.kernel().schedule.killed_computations_ns()
     }
 
-    /// Lets the jump counter take the place of the rules that end loops by real time.
-    pub(super) fn replace_loop_rules(&mut self) {
-        self.counter().counts_all = control::is_restart_with_counter();
-        self.memory.stuck_cpu_time = UNCOUNTED_CPU_TIME;
-    }
-
     /// Handles a thread that has not entered the shim for a long real time. `tid` is its ID, if known. Returns `Ok` if
     /// the harness should keep waiting, because only the host is slow.
     pub(super) fn on_stuck_thread(&mut self, tid: Option<u32>, is_computing: bool) -> Result<(), MachineError> {
-        if !self.has_jump_counter() || (!is_computing && is_asleep(tid)) {
-            return Err(self.stuck_thread_error(tid));
+        if !is_computing && is_asleep(tid) {
+            return Err(self.blocked_thread_error(tid));
         }
         if is_computing && !self.counts_all_jumps() { Err(self.restart_with_counter()) } else { Ok(()) }
     }
@@ -98,11 +80,11 @@ impl Cluster {
             return Some(self.restart_with_counter());
         }
         let action = format!("{} makes no system call", self.describe_running_process());
-        let endless = EndlessLoop { is_endless: true, ..self.describe_loop() };
+        let endless = self.describe_loop();
         let problem = format!(
             "it has computed for {} simulated seconds{}; let it sleep or yield now and then if this loop is meant to end",
             Duration::from_nanos(ENDLESS_TICKS * TICK_NS).as_secs(),
-            last_seen_suffix(endless.location.clone())
+            endless.location.as_ref().map(|location| format!(", last in {location}")).unwrap_or_default()
         );
         self.progress.endless_loop = Some(endless);
         self.memory.kernel().schedule.holder = HARNESS;

@@ -7,7 +7,6 @@ use crate::kernel::delays::{self, DELAYED};
 
 /// A period during which a thread was kept from running after it finished a system call, while other threads ran.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Delay {
     /// The machine that the thread runs on.
     pub host: HostId,
@@ -79,12 +78,6 @@ impl Cluster {
         let delays = self.memory.delays();
         delays.spared_hosts = u64::MAX.unbounded_shl(hosts as u32);
         delays.switches = switches;
-    }
-
-    /// Makes simulated time pass while goroutines compute without system calls, so that the Go runtime preempts them.
-    /// Call it before the first program starts. In kernel versions with the jump counter, the counter does that.
-    pub fn preempt_goroutines(&mut self) {
-        self.memory.processor().marks_go = !self.has_jump_counter();
     }
 
     /// Removes and returns the delays that began at or before `until_ns`.

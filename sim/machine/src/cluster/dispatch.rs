@@ -11,7 +11,6 @@ use crate::{
         failable::{FAILED_SYNC_NOTE_PREFIX, FAILED_WRITE_NOTE},
         fault::Effect,
         record::DIED,
-        version::Fix,
     },
     record::{self, Operation},
 };
@@ -128,11 +127,6 @@ impl Cluster {
             payloads.add_write(at_ns, host, &operation, |inode| machine.file_names.inode_path(inode));
         }
         machine.file_names.apply(&operation);
-        if let Operation::Exchange { from, to } = &operation
-            && self.memory.kernel().schedule.has_fix(Fix::FileDetails)
-        {
-            machine.file_names.exchange(from, to);
-        }
 
         let costs = &mut self.memory.kernel().costs[host as usize];
         let written_before = costs.written_bytes;

@@ -16,7 +16,6 @@ const KEPT_BYTES: usize = 64 << 10;
 
 /// The output and the exit status of a program that ran after all others.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Epilogue {
     /// `None` if the program exceeded its time.
     pub status: Option<ExitStatus>,

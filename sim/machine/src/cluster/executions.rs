@@ -5,7 +5,6 @@ use crate::kernel::record::EXECUTED;
 
 /// A call of `execve`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Execution {
     /// The process that runs the program.
     pub pid: u32,

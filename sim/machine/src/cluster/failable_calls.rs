@@ -8,7 +8,6 @@ use crate::kernel::failable::{CALL_NOTE_PREFIX, Failable, INODE_SUBJECT_PREFIX};
 
 /// A system call that a program is about to make, and that the harness can make fail.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct CallAttempt {
     /// The program that makes the call.
     pub program: ProgramId,

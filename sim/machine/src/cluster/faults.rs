@@ -12,10 +12,7 @@ use super::{Cluster, HostId, Remover};
 use crate::{
     ErrorContext as _, MachineError,
     disk::Disk,
-    kernel::{
-        fault::{Effect, FAULTS, Fault},
-        version::Fix,
-    },
+    kernel::fault::{Effect, FAULTS, Fault},
     record::Operation,
 };
 
@@ -103,13 +100,9 @@ impl Cluster {
 
         let write = Operation::Write { inode, offset, bytes: bytes.to_vec(), durable: true, is_part: false };
         let now_ns = self.now_ns();
-        if self.memory.kernel().schedule.has_fix(Fix::DamageTimes) {
-            // Programs see the real mtime of a file that they have not changed since the machine booted.
-            before.modified().and_then(|time| file.set_modified(time)).context("damage a file")?;
-            self.store_disk_operation(host, now_ns, write);
-        } else {
-            self.hosts[host as usize].operations.push((now_ns, write));
-        }
+        // Programs see the real mtime of a file that they have not changed since the machine booted.
+        before.modified().and_then(|time| file.set_modified(time)).context("damage a file")?;
+        self.store_disk_operation(host, now_ns, write);
         Ok(())
     }
 }

@@ -47,12 +47,13 @@ impl FileNames {
             Operation::Remove { name, .. } => {
                 self.inode_by_name.remove(name);
             }
+            Operation::Exchange { from, to } => self.exchange(from, to),
             _ => {}
         }
     }
 
     /// Swaps the files of two directory entries, as `RENAME_EXCHANGE` does.
-    pub(super) fn exchange(&mut self, one: &Name, other: &Name) {
+    fn exchange(&mut self, one: &Name, other: &Name) {
         let moves = [(self.inode_by_name.remove(one), other), (self.inode_by_name.remove(other), one)];
         for (inode, name) in moves {
             if let Some(inode) = inode {

@@ -10,7 +10,6 @@ use crate::kernel::breakpoints::{Entered, Goroutine};
 
 /// A thread's entry into a function that has a breakpoint.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Entry {
     /// The simulated time.
     pub at_ns: u64,

@@ -38,7 +38,6 @@ pub struct Files {
 
 /// The type and the contents of an entry for [`Files::add`].
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Content<'a> {
     /// A directory.
     Folder,

@@ -34,7 +34,6 @@ const TIMESTAMP_ROUNDING_NS: u64 = 2_000_000_000;
 /// The host paths that a run looked up, and a hash of what it found there. If a new cluster finds the same, it can
 /// reuse the run's cached result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Inputs {
     /// Each path, with the [`Lookup`] bits that say what programs learned about it, such as its contents.
     paths: BTreeMap<String, u8>,

@@ -15,7 +15,7 @@ use std::{
 use super::{Cluster, HostId};
 use crate::{
     CALLS, DISK, MACHINE_DIR, MachineError, Support, crash, isolate,
-    kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS, version::Fix},
+    kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
     progress::{EndlessLoop, ProgressReporter},
     root::{self, per_machine::WRITABLE_DIRS},
 };
@@ -28,7 +28,6 @@ const DISK_BYTES_MAX: u64 = 4 << 30;
 
 /// The disk space and the real time that a run may use before it ends with an error. By default there are no limits.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Limits {
     /// The maximum total size of all machines' files, in bytes. The same limit applies separately to the writes that
     /// the harness keeps in memory in order to simulate a power loss.
@@ -37,9 +36,6 @@ pub struct Limits {
     pub deadline: Option<Instant>,
     /// The maximum CPU time that programs may use while hardly any simulated time passes.
     pub standstill: Option<Duration>,
-    /// If a thread computes for too long, all other threads get to run for this much simulated time. If the thread is
-    /// still looping afterwards, its loop counts as endless. With 0, no loop is ever declared endless.
-    pub loop_patience_ns: u64,
 }
 
 impl Limits {
@@ -84,7 +80,7 @@ impl Cluster {
 
     /// Fails if a machine's disk is larger than [`DISK_BYTES_MAX`].
     fn check_disk_sizes(&mut self) -> Result<(), MachineError> {
-        if !self.memory.kernel().schedule.has_fix(Fix::LargestDisk) || total_file_bytes() <= DISK_BYTES_MAX {
+        if total_file_bytes() <= DISK_BYTES_MAX {
             return Ok(());
         }
         let is_too_large = |host: &HostId| tree_bytes(&self.private_path(*host, "disk")) > DISK_BYTES_MAX;
@@ -99,24 +95,10 @@ impl Cluster {
     /// Stops all programs with SIGSTOP, and returns the error for whichever of the [`Limits`] the run exceeded.
     pub(super) fn exceeded_limit_error(&mut self) -> MachineError {
         if self.limits.is_clock_standing_still(&self.progress) {
-            return if self.has_jump_counter() { self.restart_with_counter() } else { self.standstill_error() };
+            return self.restart_with_counter();
         }
         isolate::stop_all_others();
         if self.limits.is_past_deadline() { self.deadline_error() } else { self.out_of_space_error() }
-    }
-
-    /// Returns the error for a program that keeps computing while the simulated clock barely moves. Diagnoses its loop,
-    /// and then stops all programs.
-    fn standstill_error(&mut self) -> MachineError {
-        let action = format!("{} stops the clock", self.describe_running_process());
-        let seconds = self.progress.standstill().as_secs();
-        let location = last_seen_suffix(self.diagnose_standstill());
-        isolate::stop_all_others();
-        let problem = format!(
-            "it has computed for {seconds} CPU seconds{location}; computing takes no simulated time, so let it sleep if this \
-             loop waits for a timer, or raise --run-timeout if the work is needed"
-        );
-        MachineError { action, source: io::Error::new(io::ErrorKind::TimedOut, problem) }
     }
 
     /// Returns the error for a run that is past its real-time deadline. It names the busiest program.
@@ -161,21 +143,13 @@ impl Cluster {
         }
     }
 
-    /// Stops all programs, and returns the error for a running thread that made no system call for too long. That
-    /// thread is either computing, or blocked in the real kernel. `tid` is its ID, if known.
-    pub(super) fn stuck_thread_error(&mut self, tid: Option<u32>) -> MachineError {
+    /// Stops all programs, and returns the error for a thread that is blocked in the real kernel. `tid` is its ID, if
+    /// known.
+    pub(super) fn blocked_thread_error(&mut self, tid: Option<u32>) -> MachineError {
         let real_call = fs::read_to_string(format!("{REAL_PROC}/{}/syscall", tid.unwrap_or(0))).unwrap_or_default();
         let real_call = real_call.trim();
         let action = format!("{} makes no system call", self.describe_running_process());
-        let problem = if real_call == "running" {
-            format!(
-                "it has computed for 10 CPU seconds{}; computing takes no simulated time, and other threads run only \
-                 at system calls, so let it sleep or yield if it waits for one of them",
-                last_seen_suffix(self.diagnose_loop())
-            )
-        } else {
-            format!("it is blocked in the real kernel, which reports `{real_call}`")
-        };
+        let problem = format!("it is blocked in the real kernel, which reports `{real_call}`");
         isolate::stop_all_others();
         MachineError { action, source: io::Error::other(problem) }
     }
@@ -207,14 +181,14 @@ impl Cluster {
         MachineError { action, source: io::Error::other(problem) }
     }
 
-    /// Describes the loop in which the shim last saw the running thread, without claiming that it is endless.
+    /// Describes the loop in which the shim last saw the running thread.
     pub(super) fn describe_loop(&mut self) -> EndlessLoop {
         let kernel = self.memory.kernel();
         let process = kernel.schedule.process();
         let pid = kernel.schedule.processes[process as usize].pid;
         let location = crash::describe_address(pid, kernel.end_details[0]);
         let name = process_name_and_cpu_times(pid).map(|(name, _)| name).unwrap_or_default();
-        EndlessLoop { program: self.owning_program(process), process: name, location, is_endless: false }
+        EndlessLoop { program: self.owning_program(process), process: name, location }
     }
 
     /// Returns the start of an error message about the process that is currently running. It contains the simulated
@@ -244,12 +218,6 @@ pub(crate) fn table_full_error(table: u64) -> io::Error {
 /// cannot be read from the real `/proc`.
 pub(super) fn process_name_and_cpu_times(pid: u32) -> Option<(String, [Duration; 2])> {
     crate::progress::cpu_times(&root::real_proc_dir(pid)?)
-}
-
-/// Returns ", last in LOCATION", which tells the user where a looping thread was last seen. Returns an empty string if
-/// the location is unknown.
-pub(super) fn last_seen_suffix(location: Option<String>) -> String {
-    location.map(|location| format!(", last in {location}")).unwrap_or_default()
 }
 
 /// Returns the space that the files of all machines take up, both on their disks and in directories such as `/tmp`.

@@ -18,7 +18,6 @@ const LINE_BYTES_MAX: usize = 16 << 20;
 
 /// A line that a program wrote to [`NOTES`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Note {
     /// The program that wrote the line.
     pub program: ProgramId,

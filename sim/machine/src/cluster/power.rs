@@ -8,7 +8,7 @@ use super::{Cluster, HostId, Remover, machines::Host};
 use crate::{
     DISK, ErrorContext as _, MachineError,
     disk::{self, DiskModel, Draw, FileLoss, Image, Loss, Timed},
-    kernel::{sources::Source, version::Fix},
+    kernel::sources::Source,
     record::Operation,
 };
 
@@ -17,19 +17,10 @@ impl Cluster {
     /// their peers, and its disk loses a random set of unsynced changes, within the rules of `model`.
     ///
     /// Returns the number of unsynced changes, and how many of them were lost.
-    pub fn lose_power(&mut self, host: HostId, model: DiskModel) -> Result<(usize, usize), MachineError> {
-        self.lose_power_with(host, model, 0)
-    }
-
-    /// Cuts a machine's power like [`Cluster::lose_power`], and returns the same counts of unsynced and lost changes.
+    ///
     /// `draw` seeds the random choice of which changes are lost. If it is zero, the machine's boot count is used
     /// instead.
-    pub fn lose_power_with(
-        &mut self,
-        host: HostId,
-        model: DiskModel,
-        draw: u64,
-    ) -> Result<(usize, usize), MachineError> {
+    pub fn lose_power(&mut self, host: HostId, model: DiskModel, draw: u64) -> Result<(usize, usize), MachineError> {
         self.drain_record();
         self.kill(host);
         self.wire.lose(host, &mut self.memory);
@@ -64,9 +55,6 @@ impl Cluster {
     /// Takes the files out of `directory` that need not be written again after a power loss. `operations` are those
     /// that led to the `loss`.
     pub(super) fn salvage(&mut self, loss: &Loss, operations: &[Timed], directory: &Path) -> io::Result<Salvaged> {
-        if !self.memory.kernel().schedule.has_fix(Fix::KeptInodes) {
-            return Ok(Salvaged::default());
-        }
         let had_errors = BTreeSet::from_iter(operations.iter().filter_map(|(_, operation)| match operation {
             Operation::Fault { inode, .. } => Some(*inode),
             _ => None,

@@ -52,7 +52,6 @@ pub enum Happened {
 
 /// A process that died of a signal, or whose handler for a crash signal never returned.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Death {
     /// The program that the process belonged to.
     pub program: ProgramId,

@@ -11,7 +11,6 @@ const REMOVALS_MAX: usize = 4096;
 
 /// The disappearance of a file or a directory from a machine's disk.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Removal {
     /// The path that it had, relative to the disk.
     pub path: String,
@@ -23,7 +22,6 @@ pub struct Removal {
 
 /// The cause of a [`Removal`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Remover {
     /// A process removed or renamed the file. The fields are its program, if known, and the new path after a rename.
     Program(Option<ProgramId>, Option<String>),

@@ -12,7 +12,6 @@ use crate::{
 
 /// The history of a machine's disk: its state at the last boot, and all file operations since then. [`Cluster::rewind`]
 /// uses it to simulate a power loss at any time in that period.
-#[non_exhaustive]
 pub struct Past {
     disk: Disk,
     operations: Vec<Timed>,

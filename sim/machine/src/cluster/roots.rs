@@ -48,7 +48,6 @@ const SYMLINKS_MAX: usize = 40;
 /// The container-like environment of a machine's programs: a directory on its disk that they see as `/`, the mounts
 /// below that, and their user.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Root {
     /// The directory on the machine's disk that programs see as `/`.
     pub top: String,
@@ -82,7 +81,6 @@ impl Root {
 
 /// The source of a file or a directory that is mounted in a [`Root`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Mount {
     /// A path on the machine's own disk, and whether the mount is read-only.
     Disk(String, bool),

@@ -13,7 +13,6 @@ use crate::{
 };
 
 /// The stacks of all live threads of one process.
-#[non_exhaustive]
 pub struct ProcessStacks {
     /// The name of the process.
     pub name: String,

@@ -21,7 +21,6 @@ const MEANWHILE_MAX: usize = 64;
 
 /// Statistics about all thread stalls of a run so far.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct StallTotals {
     /// The number of stalls.
     pub count: u64,
@@ -36,7 +35,6 @@ pub struct StallTotals {
 
 /// A period during which the simulator kept one thread from running, or a spurious wake-up that it injected.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Stall {
     /// The machine that the thread runs on.
     pub host: HostId,

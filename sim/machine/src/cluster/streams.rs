@@ -6,22 +6,18 @@ use seeds::Seed;
 use super::{Cluster, HostId};
 use crate::{
     disk::Draw,
-    kernel::{
-        sources::{Seeds, Source},
-        version::Fix,
-    },
+    kernel::sources::{Seeds, Source},
+    wire::LinkRandom,
 };
 
 impl Cluster {
-    /// Replaces the seeds that [`Cluster::set_kernel_version`] derived from the run's seed. Call it before setting the
-    /// date and adding machines. Does nothing in old versions of the kernel model, whose sources share one seed.
+    /// Replaces the seeds that [`Cluster::new`] derived from the run's seed. Call it before setting the date and adding
+    /// machines.
     pub fn set_seeds(&mut self, seeds: Seeds) {
-        if self.memory.kernel().schedule.has_fix(Fix::SeparateStreams) {
-            self.memory.kernel().separate_streams(seeds);
-            self.memory.net().seed_ephemeral_ports(seeds.get(Source::Ports));
-            self.memory.net().reuse_ports(seeds.get(Source::Ports));
-            self.wire.random.separate(seeds);
-        }
+        self.memory.kernel().set_seeds(seeds);
+        self.memory.net().seed_ephemeral_ports(seeds.get(Source::Ports));
+        self.memory.net().reuse_ports(seeds.get(Source::Ports));
+        self.wire.random = LinkRandom::new(seeds);
     }
 
     /// Says what the next program that starts is for, such as `server`. Its random streams then depend only on its
@@ -54,14 +50,8 @@ impl Cluster {
         Seed::new(self.memory.kernel().seed(source))
     }
 
-    /// Returns how a power loss with this seed chooses the changes that survive, which depends on the kernel version.
-    pub(super) fn loss_draw(&mut self, seed: Seed) -> Draw {
-        if self.loses_all {
-            Draw::All
-        } else if self.memory.kernel().schedule.has_fix(Fix::SeparateStreams) {
-            Draw::PerFile(seed)
-        } else {
-            Draw::Shared(seed)
-        }
+    /// Returns how a power loss with this seed chooses the changes that survive.
+    pub(super) fn loss_draw(&self, seed: Seed) -> Draw {
+        if self.loses_all { Draw::All } else { Draw::PerFile(seed) }
     }
 }

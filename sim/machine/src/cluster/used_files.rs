@@ -21,7 +21,6 @@ const WATCHED_FILE_DEVICE: u64 = 0;
 
 /// The chain of executables that led to a live process: those that it and its ancestors ran from the host's files.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Lineage {
     /// The executables, most recent first. Each has its device and inode, and the path under which it was first used.
     pub files: Vec<([u64; 2], PathBuf)>,

@@ -5,13 +5,12 @@
 
 use super::{CallAttempt, Cluster, HostId, file_names::FileNames, first_hosts_mask};
 use crate::{
-    kernel::{pace::MESSAGE, record::Kind, version::Fix},
+    kernel::{pace::MESSAGE, record::Kind},
     record::Operation,
 };
 
 /// Selects the system calls after which [`Cluster::go_on`] returns at once, before any other thread runs.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Watched {
     /// Calls that create, link, rename, remove, truncate or sync a file. Each is reported as a [`FileChange`].
     pub files: bool,
@@ -25,7 +24,6 @@ pub struct Watched {
 
 /// A watched file operation that a program just performed. Paths are relative to the machine's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FileChange {
     /// A file, a directory or a hard link was created.
     Created(String),
@@ -64,7 +62,6 @@ impl FileChange {
 
 /// A watched system call with which a program just sent data to another machine, or received data from one.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Message {
     /// The machine that the program runs on.
     pub host: HostId,
@@ -161,12 +158,8 @@ impl Cluster {
         pace.reporter != 0
     }
 
-    /// Resumes all of a machine's threads and goroutines that [`Cluster::hold`] suspended. Does nothing in old versions
-    /// of the kernel model, which cannot resume them early.
+    /// Resumes all of a machine's threads and goroutines that [`Cluster::hold`] suspended.
     pub fn end_holds(&mut self, host: HostId) {
-        let kernel = self.memory.kernel();
-        if kernel.schedule.has_fix(Fix::LongHolds) {
-            kernel.end_holds(host);
-        }
+        self.memory.kernel().end_holds(host);
     }
 }

@@ -14,11 +14,7 @@ use super::{Cluster, HostId};
 use crate::{
     ErrorContext as _, MachineError, Workspace,
     isolate::MachineView,
-    kernel::{
-        test_host::FileTimeMapping,
-        user::{self, Identity, Owner},
-        version::Fix,
-    },
+    kernel::user::{self, Identity, Owner},
     root::per_machine::WRITABLE_DIRS,
     workspace::WorkspaceLayout,
 };
@@ -46,27 +42,22 @@ impl Workspaces {
 impl Cluster {
     /// Copies the user's project to a machine, for the programs that start there from now on. The machine must never
     /// lose power. Returns the directory in which those programs find the copy.
-    pub fn add_workspace(&mut self, host: HostId, mut workspace: Workspace) -> Result<PathBuf, MachineError> {
-        if !self.memory.kernel().schedule.has_fix(Fix::CopiedHardLinks) {
-            workspace.copier.hard_links = None;
-        }
+    pub fn add_workspace(&mut self, host: HostId, workspace: Workspace) -> Result<PathBuf, MachineError> {
         self.memory.outside().test.set_reuses_inodes(workspace.disk_layers.is_some());
 
-        // Build tools compare timestamps, so this machine sees the real ones of the host's files. Newer versions of the
-        // kernel model shift them to before the simulated date.
+        // Build tools compare timestamps, so this machine sees the real ones of the host's files, shifted to before
+        // the simulated date.
         let now_ns = self.now_ns();
         let wall_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);
         self.memory.outside().show_real_times(host, workspace.began_ns, wall_ns);
-        let shifts_dates = self.memory.kernel().schedule.has_fix(Fix::FilesBeforeDate);
 
         let disk = self.private_path(host, "disk");
         let writable =
             WRITABLE_DIRS.map(|(part, mount_point)| (self.private_path(host, part), PathBuf::from(mount_point)));
-        let copy = workspace.lay_out(&disk, &writable, shifts_dates.then_some(wall_ns)).context("copy the project")?;
+        let copy = workspace.lay_out(&disk, &writable, wall_ns).context("copy the project")?;
 
         let owner = copy.identity.map(|identity| [identity.users[0], identity.groups[0]]);
-        let dates = if shifts_dates { copy.dates } else { FileTimeMapping::default() };
-        self.memory.outside().test.configure(host, dates, owner);
+        self.memory.outside().test.configure(host, copy.dates, owner);
         if let Some(owner) = owner.filter(|owner| *owner != ROOT_OWNER) {
             let disk_device = disk.metadata().context("find the disk")?.dev();
             self.set_owner_recursively(&disk.join("project"), disk_device, owner);

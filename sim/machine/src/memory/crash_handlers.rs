@@ -123,7 +123,7 @@ impl Memory {
     fn registers_unless_recovering(&mut self, slot: usize, ending: Ending) -> Option<Registers> {
         if ending != Ending::Run && slot == self.kernel().schedule.holder as usize {
             // SAFETY: the mapping is valid, and the only thread that may run is waiting for the response.
-            return Some(unsafe { &(*self.layout()).crash }.registers);
+            return Some(unsafe { &(*self.shared).crash }.registers);
         }
         let (registers, call) = self.blocked_call(slot);
         let may_recover = call == NO_CALL || RECOVERY_CALLS.contains(&(call as libc::c_long));
@@ -132,6 +132,6 @@ impl Memory {
 
     fn crash_handlers(&mut self) -> &mut CrashHandlers {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &mut (*self.layout()).crash.handlers }
+        unsafe { &mut (*self.shared).crash.handlers }
     }
 }

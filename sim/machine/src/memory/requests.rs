@@ -60,18 +60,8 @@ impl Memory {
     /// Tells the shim which bytes to patch, such as those of `cpuid`, in a code file that is mapped for the first time.
     pub(super) fn handle_patch_request(&mut self) {
         let FileRequest { slot, file_link, .. } = self.file_request();
-        // Go's preemption patches and function breakpoints would overwrite the same bytes, so breakpoints win.
-        let has_breakpoints = self.breakpoints().0.hosts != 0;
-        let preempts_go = self.processor().marks_go && !has_breakpoints;
-        let find_patches = |contents: &[u8]| {
-            let mut patches = scan::find_patches(contents);
-            if preempts_go {
-                patches.extend(scan::find_go_preemption_patches(contents));
-            }
-            patches
-        };
         // This fails if the file is empty, or if the process's main thread has exited. The code then stays unpatched.
-        let patches = isolate::with_mapped_path(&file_link, find_patches).unwrap_or_default();
+        let patches = isolate::with_mapped_path(&file_link, scan::find_patches).unwrap_or_default();
         self.processor().answer(&patches);
         self.wake(slot);
     }
@@ -101,7 +91,7 @@ impl Memory {
     pub(super) fn handle_page_request(&mut self) {
         let Requester { slot, pid } = self.requester();
         // SAFETY: the mapping is valid, and the only thread that may run is waiting for the response.
-        let request = unsafe { &mut (*self.layout()).pages };
+        let request = unsafe { &mut (*self.shared).pages };
         self.mapped_files.handle_request(request, pid);
         self.wake(slot);
     }
@@ -111,7 +101,7 @@ impl Memory {
     pub(super) fn handle_crash(&mut self) {
         let Requester { slot, pid } = self.requester();
         // SAFETY: the mapping is valid, and the only thread that may run is waiting for the response.
-        let request = unsafe { &mut (*self.layout()).crash };
+        let request = unsafe { &mut (*self.shared).crash };
         request.answer(&crash::crashed_function(pid, request.registers).unwrap_or_default());
 
         let stack = crash::frame_names(pid, request.registers).unwrap_or_default();

@@ -21,14 +21,6 @@ use crate::{
     watchdog::{Action, Watchdog},
 };
 
-/// The CPU time without a system call after which a thread is first checked for a spin loop, if some thread was
-/// recently found spinning. It is short, because the next thread that makes no system calls is then probably spinning
-/// too.
-const EAGER_CHECK_INTERVAL: Duration = Duration::from_micros(250);
-
-/// For this many system calls after a thread was found spinning, checks for spin loops use [`EAGER_CHECK_INTERVAL`].
-const RECENT_SPIN_CALLS: u64 = 2_000;
-
 /// The value of the scheduler's `leaving_thread` while no thread is exiting.
 const NO_THREAD: u32 = u32::MAX;
 
@@ -80,13 +72,13 @@ impl Memory {
         is_over: impl Fn(u64) -> bool,
     ) -> Result<(), StuckThread> {
         let mut last_activity = None;
-        let mut watchdog = self.start_watchdog(Duration::ZERO, check_interval, Duration::ZERO);
+        let mut watchdog = Watchdog::new(Duration::ZERO, check_interval);
         while !self.wait_for_turn(watchdog.sleep_time()) && !is_over(self.sample_now_ns()) {
             let activity = self.sample_activity();
             let cpu_time = cpu_time(activity.pid);
             if last_activity != Some(activity) {
                 last_activity = Some(activity);
-                watchdog = self.start_watchdog(cpu_time, check_interval, grace);
+                watchdog = Watchdog::new(cpu_time, check_interval).with_grace(grace);
                 continue;
             }
             match watchdog.poll(cpu_time, self.sample_stuck_cpu_time()) {
@@ -100,16 +92,6 @@ impl Memory {
             }
         }
         Ok(())
-    }
-
-    /// Starts timing a period without system calls, in a process that has used `cpu_time` so far. If a thread was
-    /// recently found spinning, [`EAGER_CHECK_INTERVAL`] replaces both `check_interval` and `grace`.
-    fn start_watchdog(&self, cpu_time: Duration, check_interval: Duration, grace: Duration) -> Watchdog {
-        if self.has_spun_recently() {
-            Watchdog::new(cpu_time, EAGER_CHECK_INTERVAL)
-        } else {
-            Watchdog::new(cpu_time, check_interval).with_grace(grace)
-        }
     }
 
     /// Sleeps on the harness's futex word for up to `timeout`, and handles a request from the shim if one arrives.
@@ -166,17 +148,6 @@ impl Memory {
         }
     }
 
-    /// Whether the shim found a thread spinning within the last [`RECENT_SPIN_CALLS`] system calls. This may be called
-    /// while a program is running, so the result can be out of date.
-    fn has_spun_recently(&self) -> bool {
-        // SAFETY: the pointers are valid and aligned, and any bit pattern is a valid integer.
-        let (last_spin, calls) = unsafe {
-            let schedule = &raw const (*self.shared).kernel.schedule;
-            ((&raw const (*schedule).last_spin).read_volatile(), (&raw const (*schedule).calls).read_volatile())
-        };
-        last_spin != 0 && calls < last_spin + RECENT_SPIN_CALLS
-    }
-
     /// Returns the CPU time after which to give up on the running thread. A thread that has nothing to wait for gets
     /// more, because it is most likely just computing.
     fn sample_stuck_cpu_time(&self) -> Duration {
@@ -204,7 +175,7 @@ impl Memory {
             let is_intercepted = (*self.shared).turns[holder].selector.load(Ordering::Relaxed) == 1;
             let process = (&raw const (*schedule).threads[holder].process).read_volatile() as usize % PROCESSES;
             let pid = (&raw const (*schedule).processes[process].pid).read_volatile();
-            let function_entries = (&raw const (*self.layout()).breakpoints.progress).read_volatile();
+            let function_entries = (&raw const (*self.shared).breakpoints.progress).read_volatile();
             let calls = (&raw const (*schedule).calls).read_volatile();
             let allocations = (&raw const (*schedule).counter.allocation_calls).read_volatile();
             Activity {

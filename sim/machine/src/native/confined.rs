@@ -33,7 +33,6 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The permissions of a command that runs on the real kernel: where it may write, whether it may use the network, and
 /// for how long it may run. It is cut off from the host's processes, IPC objects, FIFOs and socket files.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Confined {
     /// The directories in which the command's writes change the host's real files.
     pub writable: Vec<PathBuf>,
@@ -49,7 +48,6 @@ pub struct Confined {
 
 /// The result of a confined command.
 #[derive(Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Finished {
     /// Whether it exited with status 0.
     pub is_success: bool,

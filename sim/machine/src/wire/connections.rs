@@ -63,7 +63,7 @@ impl Wire {
     pub(super) fn handle_syn(&mut self, client: u32, sent_ns: u64, memory: &mut Memory) -> io::Result<()> {
         let now_ns = memory.kernel().schedule.now_ns;
         let Socket { host: client_host, local: from, peer: to, .. } = memory.net().sockets[client as usize];
-        if self.is_dns_over_tcp(to, memory) {
+        if self.is_dns_over_tcp(to) {
             return self.accept_dns_session(client, memory);
         }
 

@@ -15,16 +15,13 @@ use super::{
     sockets::option_key,
 };
 use crate::{
-    kernel::{
-        net::{
-            LOCAL_DELAY_NS, Protocol, Socket, State,
-            address::{
-                ANY, ANY_V4, Address, HEAD, LOOPBACK, LOOPBACK_V4, host_of, is_broadcast, is_loopback, is_multicast,
-                is_v4, own_ip,
-            },
-            envelope::Envelope,
+    kernel::net::{
+        LOCAL_DELAY_NS, Protocol, Socket, State,
+        address::{
+            ANY, ANY_V4, Address, HEAD, LOOPBACK, LOOPBACK_V4, host_of, is_broadcast, is_loopback, is_multicast, is_v4,
+            own_ip,
         },
-        version::Fix,
+        envelope::Envelope,
     },
     memory::Memory,
 };
@@ -83,9 +80,7 @@ impl Wire {
             self.wake(&sender);
         }
         let Some((destination, rest)) = self.datagram_buffer[..length].split_first_chunk::<HEAD>() else { return };
-        let Some((envelope, data)) = rest.split_at_checked(Envelope::bytes_in(&memory.kernel().schedule)) else {
-            return;
-        };
+        let Some((envelope, data)) = rest.split_at_checked(Envelope::BYTES) else { return };
         let to = Address::from_bytes(destination);
         let envelope = Envelope::from_bytes(envelope).unwrap_or(Envelope::DEFAULT);
         let data = data.to_vec();
@@ -179,9 +174,7 @@ impl Wire {
         if to == name_server::ADDRESS
             && let Some(server) = &self.name_server
         {
-            let truncates = memory.kernel().schedule.has_fix(Fix::LongDnsAnswers);
-            let transport = if truncates { Transport::Udp } else { Transport::LegacyUdp };
-            if let Some(data) = server.respond(&data, transport) {
+            if let Some(data) = server.respond(&data, Transport::Udp) {
                 // The name server has a loopback address, so `from_host` and `to_host` are the same machine.
                 let response = Datagram {
                     sent_ns: arrival_ns,
@@ -232,7 +225,7 @@ impl Wire {
         let now_ns = memory.kernel().schedule.now_ns;
         let host = memory.net().sockets[slot as usize].host;
         envelope.arrival_ns = memory.net().clocks[host as usize].wall_ns(now_ns);
-        let envelope = &envelope.to_bytes()[..Envelope::bytes_in(&memory.kernel().schedule)];
+        let envelope = &envelope.to_bytes()[..];
         if let Some(endpoint) = self.endpoint(slot) {
             let _ = endpoint.socket.real().write(&[&from.to_bytes(), &to.to_bytes(), envelope, data].concat());
         }
@@ -244,10 +237,9 @@ impl Wire {
     fn report_port_unreachable(&mut self, from_host: u32, from: Address, to: Address, memory: &mut Memory) {
         // The sender is the socket that would receive a reply.
         let Some(slot) = memory.net().receiver(from_host, Protocol::Datagram, to, from, |_| 0) else { return };
-        let has_options = memory.kernel().schedule.has_fix(Fix::SocketOptions);
         let sender = &mut memory.net().sockets[slot as usize];
         let wants_errors = sender.option(if is_v4(to.ip) { IP_RECVERR } else { IPV6_RECVERR }) == Some(1);
-        if sender.state == State::Connected || (has_options && wants_errors) {
+        if sender.state == State::Connected || wants_errors {
             sender.error = libc::ECONNREFUSED;
             self.write_datagram(slot, Address::default(), Address::default(), Envelope::DEFAULT, &[], memory);
         }

@@ -6,15 +6,14 @@ use crate::kernel::{
     sources::{Seeds, Source, split},
 };
 
-/// Mixed into the run's seed for the stream that links share. It spells "wire" in ASCII.
+/// Mixed into the network's seed for the fallback stream. It spells "wire" in ASCII.
 const SEED_SALT: u64 = 0x7769_7265;
 
 /// The random streams of all links.
 pub(crate) struct LinkRandom {
-    /// The stream for traffic to machines that do not exist. In old versions of the kernel model, all links use it.
-    shared: Random,
-    /// The run's seeds, or `None` if all links share one stream.
-    seeds: Option<Seeds>,
+    /// The stream for traffic to machines that do not exist.
+    fallback: Random,
+    seeds: Seeds,
     /// The hashed name of each machine.
     names: Vec<u64>,
     /// The stream of each link, indexed by sender and then by receiver.
@@ -22,19 +21,14 @@ pub(crate) struct LinkRandom {
 }
 
 impl LinkRandom {
-    /// Creates one stream that all links share.
-    pub fn shared(seed: u64) -> Self {
-        Self { shared: Random::new(seed ^ SEED_SALT), seeds: None, names: Vec::new(), streams: Vec::new() }
-    }
-
-    /// Gives each link its own stream. Call this before adding any machine.
-    pub fn separate(&mut self, seeds: Seeds) {
-        *self = Self { seeds: Some(seeds), ..Self::shared(seeds.get(Source::Network)) };
+    pub fn new(seeds: Seeds) -> Self {
+        let fallback = Random::new(seeds.get(Source::Network) ^ SEED_SALT);
+        Self { fallback, seeds, names: Vec::new(), streams: Vec::new() }
     }
 
     /// Starts the streams of the links to and from the next machine, which has this hashed name.
     pub fn add_machine(&mut self, name: u64) {
-        let Some(seeds) = self.seeds else { return };
+        let seeds = self.seeds;
         let stream = |from, to| seeds.stream(Source::Network, split(from, to));
         for (outgoing, sender) in self.streams.iter_mut().zip(&self.names) {
             outgoing.push(stream(*sender, name));
@@ -46,6 +40,6 @@ impl LinkRandom {
     /// Returns the stream of the link from one machine to another.
     pub fn link(&mut self, from: u32, to: u32) -> &mut Random {
         let own = self.streams.get_mut(from as usize).and_then(|outgoing| outgoing.get_mut(to as usize));
-        own.unwrap_or(&mut self.shared)
+        own.unwrap_or(&mut self.fallback)
     }
 }

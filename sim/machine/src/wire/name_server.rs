@@ -92,9 +92,6 @@ pub struct NameServer {
 pub enum Transport {
     Udp,
     Tcp,
-    /// UDP in a plan whose version of the kernel model predates the fix `LongDnsAnswers`. The server then never
-    /// truncates a response, ignores EDNS, and returns `NXDOMAIN` for a name that only has subdomains.
-    LegacyUdp,
 }
 
 /// A DNS resource record.
@@ -169,10 +166,7 @@ impl NameServer {
         }
         match Question::parse(body) {
             Some(question) if question_count == 1 => {
-                let edns = match transport {
-                    Transport::Udp | Transport::Tcp => Edns::parse(&body[question.raw.len()..]),
-                    Transport::LegacyUdp => None,
-                };
+                let edns = Edns::parse(&body[question.raw.len()..]);
                 Some(self.answer_question(header, &question, edns, transport))
             }
             _ => Some(header.encode(FORMERR)),
@@ -192,14 +186,13 @@ impl NameServer {
         let (response_code, mut answers) = match edns {
             // The OPT record reports the unsupported version.
             Some(Edns { version: 1.., .. }) => (NOERROR, Vec::new()),
-            _ => self.look_up(question, transport),
+            _ => self.look_up(question),
         };
 
         let bytes_max = match (transport, edns) {
             (Transport::Udp, Some(edns)) => usize::from(edns.udp_bytes_max.min(EDNS_UDP_BYTES_MAX)).max(UDP_BYTES_MAX),
             (Transport::Udp, None) => UDP_BYTES_MAX,
             (Transport::Tcp, _) => u16::MAX.into(),
-            (Transport::LegacyUdp, _) => usize::MAX,
         };
         let room = bytes_max.saturating_sub(HEADER_BYTES + question.raw.len() + additional.len());
         // A truncated response keeps the records that fit, because musl before 1.2.4 cannot retry over TCP.
@@ -215,13 +208,12 @@ impl NameServer {
     }
 
     /// Returns the response code for a question, and the encoded records that match its name and type.
-    fn look_up(&self, question: &Question<'_>, transport: Transport) -> (u16, Vec<Vec<u8>>) {
+    fn look_up(&self, question: &Question<'_>) -> (u16, Vec<Vec<u8>>) {
         let has_name = |record: &Record| record.name == question.name;
         let is_subdomain =
             |record: &Record| question.name.is_empty() || record.name.ends_with(&format!(".{}", question.name));
         // A name with subdomains exists, because NXDOMAIN would deny those too (RFC 8020).
-        let exists = self.records.iter().any(has_name)
-            || (transport != Transport::LegacyUdp && self.records.iter().any(is_subdomain));
+        let exists = self.records.iter().any(has_name) || self.records.iter().any(is_subdomain);
         let response_code = if exists { NOERROR } else { NXDOMAIN };
 
         let has_type = |record: &Record| question.record_type == record.record_type || question.record_type == TYPE_ANY;

@@ -19,7 +19,6 @@ use crate::{
     kernel::{
         full::Table,
         net::{Protocol, State, address::Address},
-        version::Fix,
     },
     memory::Memory,
 };
@@ -35,12 +34,9 @@ pub struct DnsSession {
 }
 
 impl Wire {
-    /// Whether a TCP connection to `address` goes to the name server. Old versions of the kernel model serve DNS only
-    /// over UDP.
-    pub(super) fn is_dns_over_tcp(&self, address: Address, memory: &mut Memory) -> bool {
-        address == name_server::ADDRESS
-            && self.name_server.is_some()
-            && memory.kernel().schedule.has_fix(Fix::LongDnsAnswers)
+    /// Whether a TCP connection to `address` goes to the name server.
+    pub(super) fn is_dns_over_tcp(&self, address: Address) -> bool {
+        address == name_server::ADDRESS && self.name_server.is_some()
     }
 
     /// Accepts the TCP connection from the socket in slot `client` on behalf of the name server.

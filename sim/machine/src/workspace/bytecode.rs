@@ -24,7 +24,6 @@ const SOURCE_STAMP: Range<usize> = 4..16;
 
 /// The `.pyc` files that a test wrote into its copy of the project.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Bytecode {
     modules: Vec<Module>,
     /// The contents of all files. They are too large for JSON, so they travel beside it.

@@ -64,16 +64,14 @@ pub struct Copier {
     /// The earlier measurement of the project's size.
     pub survey: Survey,
     /// The path of the first copy of each hard-linked file, by its device and inode, so that its other names can link
-    /// to that copy. `None` if each name gets a separate copy, as in old versions of the kernel model.
-    pub hard_links: Option<BTreeMap<(u64, u64), PathBuf>>,
-    /// The shift to apply to modification times. `None` if files keep their real times, as in old versions of the
-    /// kernel model.
-    dates: Option<FileTimeMapping>,
+    /// to that copy.
+    hard_links: BTreeMap<(u64, u64), PathBuf>,
+    /// The shift to apply to modification times.
+    dates: FileTimeMapping,
 }
 
 /// The result of measuring a project, which all runs of a command can share. The default is that of a small project.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Survey {
     /// Whether the project has so many files that only a few small directories are copied.
     is_large: bool,
@@ -140,7 +138,13 @@ impl Copier {
     /// Creates a copier that leaves out the paths for which `is_hidden` returns true. `is_for_shell` says that the test
     /// has the environment of the user's shell, so every file of the project must be writable.
     pub fn new(is_hidden: fn(&Path) -> bool, is_for_shell: bool) -> Self {
-        Self { is_hidden, is_for_shell, survey: Survey::default(), hard_links: Some(BTreeMap::new()), dates: None }
+        Self {
+            is_hidden,
+            is_for_shell,
+            survey: Survey::default(),
+            hard_links: BTreeMap::new(),
+            dates: FileTimeMapping::default(),
+        }
     }
 
     /// Decides which top-level entries of `project` are copied. It goes through them in alphabetical order, and selects
@@ -236,15 +240,15 @@ impl Copier {
     /// Fills the empty directory `destination` with the top-level entries of `project`, by copying or mounting each as
     /// `selection` says.
     ///
-    /// If `date_ns` is given, modification times are shifted to lie before that Unix time. Returns the shift.
+    /// Modification times are shifted to lie before the Unix time `date_ns`. Returns the shift.
     pub fn copy_project(
         &mut self,
         project: &Path,
         selection: &CopySelection,
         destination: &Path,
-        date_ns: Option<u64>,
+        date_ns: u64,
     ) -> io::Result<FileTimeMapping> {
-        self.dates = date_ns.map(|date_ns| FileTimeMapping::new(date_ns, selection.newest_ns));
+        self.dates = FileTimeMapping::new(date_ns, selection.newest_ns);
         // A bind mount costs much less than an overlay, so the directories of a large project share one.
         let shared_overlay = selection.is_large.then(|| overlay_directory(project)).flatten();
         for TopLevelEntry { name, is_copied, is_directory } in &selection.entries {
@@ -269,7 +273,7 @@ impl Copier {
             fs::create_dir(&target_dir)?;
             set_file_times(&target_dir, SYNTHETIC_TIME_NS)?;
         }
-        Ok(self.dates.unwrap_or_default())
+        Ok(self.dates)
     }
 
     /// Copies a file or a directory tree, with its modes, modification times and hard links. Tool directories such as
@@ -292,16 +296,14 @@ impl Copier {
             return Ok(());
         }
 
-        if metadata.nlink() > 1
-            && let Some(first_copies) = &mut self.hard_links
-        {
-            let first_copy = first_copies.entry((metadata.dev(), metadata.ino())).or_insert_with(|| to.to_owned());
+        if metadata.nlink() > 1 {
+            let first_copy = self.hard_links.entry((metadata.dev(), metadata.ino())).or_insert_with(|| to.to_owned());
             if first_copy != to {
                 return fs::hard_link(first_copy, to);
             }
         }
         fs::copy(from, to)?;
-        set_file_times(to, self.dates.unwrap_or_default().shown_ns(modified_ns(&metadata)))
+        set_file_times(to, self.dates.shown_ns(modified_ns(&metadata)))
     }
 
     /// Creates the directory `to`, and mounts each visible entry of `from` in it separately. For a test with the
@@ -326,9 +328,7 @@ impl Copier {
     fn mount(&self, from: &Path, to: &Path) -> io::Result<()> {
         if from.is_symlink() {
             symlink(fs::read_link(from)?, to)?;
-            if self.dates.is_some() {
-                set_file_times(to, SYNTHETIC_TIME_NS)?;
-            }
+            set_file_times(to, SYNTHETIC_TIME_NS)?;
         } else if from.is_dir() {
             fs::create_dir(to)?;
             if seal::overlay(from, to, &layers_dir(), MountFlags::empty()).is_err() {

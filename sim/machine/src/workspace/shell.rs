@@ -31,7 +31,6 @@ const WRITABLE_SEARCH_ROOTS: [&str; 5] = ["/", "/opt", "/srv", "/usr", "/var"];
 /// Describes the user's shell from which a test was started, so that a machine can show the test the same paths and
 /// user.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Shell {
     /// The project's directory on this host, with symlinks resolved.
     pub project: PathBuf,
@@ -227,7 +226,7 @@ impl OpenedShell {
         mut copier: Copier,
         disk: &Path,
         machine_dirs: &[(PathBuf, PathBuf)],
-        date_ns: Option<u64>,
+        date_ns: u64,
     ) -> io::Result<WorkspaceLayout> {
         let Self { shell, selection, project, host_trees } = self;
         let mut mounts = TestMounts::new(machine_dirs, disk);
@@ -263,7 +262,6 @@ impl OpenedShell {
         Ok(WorkspaceLayout {
             project_paths,
             mounts: mounts.into_bind_mounts(),
-            host_tmp_mounts: Vec::new(),
             dates,
             identity: Some(shell.identity()),
         })

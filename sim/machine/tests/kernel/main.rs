@@ -19,7 +19,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
-use machine::kernel::{call as calls, version};
+use machine::kernel::call as calls;
 use machine::record::Operation;
 use machine::{BootOptions, Ended, Machine, Program, Role};
 
@@ -192,8 +192,6 @@ fn control() {
     let program = linked::program(name).unwrap_or_else(|| Program::own(name));
     let mut machine = Machine::new().expect("the test can make a machine");
     let run = |seed| {
-        // Installed programs get the newest version, and storage libraries the first.
-        machine.set_kernel_version(if seed == 0 { version::FIRST } else { version::NEWEST });
         machine.install(machine::disk::Disk::new(0)).expect("the disk can be mounted");
         let options = BootOptions {
             seed,

@@ -53,7 +53,6 @@ const PROGRAMS: &[Row] = &[
     ("net-option-effects", messages::option_effects),
     ("net-urgent", messages::urgent),
     ("net-wait-all", messages::wait_all),
-    // These need the newest version of the kernel with every seed.
     ("net-early-times", files::early_times),
     ("net-memory-limits", files::memory_limits),
     ("net-proc-flags", files::proc_flags),
@@ -120,8 +119,7 @@ impl Stage {
     pub fn new(seed: u64) -> Self {
         let preempt = [0, 2, 16][seed as usize % 3];
         let options = BootOptions { seed, preempt, starve: seed % 2 == 1, ..BootOptions::default() };
-        let mut cluster = Cluster::new(options, &[]).expect("the test can make a cluster");
-        cluster.set_kernel_version(machine::kernel::version::NEWEST);
+        let cluster = Cluster::new(options, &[]).expect("the test can make a cluster");
         Self { cluster, programs: Vec::new() }
     }
 

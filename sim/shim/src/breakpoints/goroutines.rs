@@ -9,7 +9,6 @@ use core::arch::asm;
 
 use crate::{
     kernel::breakpoints::{Goroutine, WATCHES},
-    loop_rules::spins,
     prelude::*,
 };
 
@@ -133,7 +132,7 @@ pub fn try_hold(task: &mut Task, point: usize, until_ns: u64) -> bool {
     }
 
     let duration_ns = until_ns - task.now_ns();
-    let is_long = duration_ns / LONG_HOLD_ROUND_NS > 8 * ROUNDS_PER_HOLD && task.has_fix(Fix::LongHolds);
+    let is_long = duration_ns / LONG_HOLD_ROUND_NS > 8 * ROUNDS_PER_HOLD;
     let round_ns =
         if is_long { LONG_HOLD_ROUND_NS } else { (duration_ns / ROUNDS_PER_HOLD).clamp(ROUND_NS_MIN, ROUND_NS_MAX) };
     let releases_at_start = task.kernel.hold_release_count();
@@ -146,7 +145,6 @@ pub fn try_hold(task: &mut Task, point: usize, until_ns: u64) -> bool {
 /// the Go runtime preempt it, so that other goroutines can run.
 fn sleep_and_preempt(task: &mut Task, index: usize) {
     let Hold { goroutine, until_ns, round_ns, .. } = task.local.breakpoints.held_goroutines.0[index];
-    spins::stop_stepping(task);
     // Show the harness that the thread is not stuck.
     task.breakpoints.progress += 1;
     waits::until(task, until_ns.min(task.now_ns() + round_ns));

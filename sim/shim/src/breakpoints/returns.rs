@@ -4,7 +4,7 @@
 //! because the C++ and Go unwinders read it. Other threads that hit the breakpoint step over it.
 
 use super::{INT3, goroutines, step_over, write_code_byte};
-use crate::{kernel::breakpoints::Entered, loop_rules::spins, prelude::*, stall_points};
+use crate::{kernel::breakpoints::Entered, prelude::*, stall_points};
 
 /// The maximum number of function returns that plan steps can be waiting for in one process. Further ones are ignored.
 const AWAITED_RETURNS_MAX: usize = 16;
@@ -143,7 +143,6 @@ pub fn on_trap(task: &mut Task, address: usize) -> bool {
 ///
 /// Go has no stack check at a return address, so this blocks the whole thread, with all of its goroutines.
 fn report_return(task: &mut Task, awaited: AwaitedReturn) {
-    spins::stop_stepping(task);
     let returned = Entered { at_ns: task.now_ns(), point: awaited.point as u32, host: task.schedule().host() };
     let watches = task.breakpoints.unexpired_watches(awaited.watches, returned.at_ns);
     if task.breakpoints.trigger_watches(returned, watches) {

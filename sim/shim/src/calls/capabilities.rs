@@ -13,14 +13,14 @@ const RESERVED_BIT: u32 = 1 << (CAP_CHECKPOINT_RESTORE - u32::BITS);
 const VISIBLE_BITS: u32 = RESERVED_BIT - 1;
 
 /// Returns whether programs must not find `capability` in their bounding set.
-pub fn is_reserved(task: &Task, capability: u64) -> bool {
-    task.has_fix(Fix::ReservedCapability) && capability == CAP_CHECKPOINT_RESTORE.into()
+pub fn is_reserved(capability: u64) -> bool {
+    capability == CAP_CHECKPOINT_RESTORE.into()
 }
 
 /// Reports a thread's capabilities, without the one that the shim reserves.
 pub fn capget(task: &mut Task, header: Ptr<CapHeader>, sets: Ptr<CapData>) -> Result {
     task.forward()?;
-    if !task.has_fix(Fix::ReservedCapability) || sets.is_null() {
+    if sets.is_null() {
         return Ok(0);
     }
     let CapHeader { version, pid } = header.load()?;
@@ -34,9 +34,6 @@ pub fn capget(task: &mut Task, header: Ptr<CapHeader>, sets: Ptr<CapData>) -> Re
 
 /// Sets the calling thread's capabilities, but keeps the one that the shim reserves.
 pub fn capset(task: &mut Task, header: Ptr<CapHeader>, sets: Ptr<CapData>) -> Result {
-    if !task.has_fix(Fix::ReservedCapability) {
-        return task.forward();
-    }
     let requested = header.load()?;
     let (version, mut upper) = match requested.version {
         // This format has no upper half, so it would drop all capabilities there.

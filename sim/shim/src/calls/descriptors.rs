@@ -81,14 +81,14 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
             let attempt = |_: &mut Task| unsafe { sys!(__NR_fcntl, fd, command, lock) };
             waits::retry(task, NO_TIMEOUT, &[Err(EAGAIN), Err(EACCES)], attempt)
         }
-        F_DUPFD | F_DUPFD_CLOEXEC if task.has_fix(Fix::TimerDetails) => dup(task, fd),
-        F_GETFL | F_SETFL if task.has_fix(Fix::DirectIo) => {
+        F_DUPFD | F_DUPFD_CLOEXEC => dup(task, fd),
+        F_GETFL | F_SETFL => {
             task.schedule().changed_without_readiness();
             let flags = lock.address() as u32;
             if command == F_GETFL { direct_io::status_flags(fd) } else { direct_io::set_status_flags(task, fd, flags) }
         }
-        // Duplicates, flags and non-blocking locks.
-        F_DUPFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK | F_DUPFD_CLOEXEC => {
+        // Descriptor flags and non-blocking locks.
+        F_GETFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK => {
             task.schedule().changed_without_readiness();
             task.forward()
         }
@@ -117,19 +117,18 @@ pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Resul
         FIONREAD if net::find(task, fd).is_some_and(|socket| socket.model(task).protocol != Protocol::Stream) => {
             // On the real socket, a header precedes each datagram. The program must not count it.
             task.forward()?;
-            let payload_bytes = (argument.load()? - net::datagrams::incoming_header_bytes(task) as i32).max(0);
+            let payload_bytes = (argument.load()? - net::datagrams::INCOMING_HEADER_BYTES as i32).max(0);
             argument.store(payload_bytes).map(|()| 0)
         }
         TIOCOUTQ => match net::find(task, fd) {
             Some(socket) => argument.store(socket.model(task).unsent as i32).map(|()| 0),
             None => task.forward(),
         },
-        SIOCATMARK if task.has_fix(Fix::UrgentData) => task.forward(),
         FIONREAD => match net::urgent::bytes_before_mark(task, fd) {
             Some(count) => argument.store(count as i32).map(|()| 0),
             None => task.forward(),
         },
-        FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
+        SIOCATMARK | FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
         // This asks for a signal when the descriptor is ready. nginx requests that, but does not use it.
         FIOASYNC => Ok(0),
         // No descriptor is a terminal.

@@ -14,16 +14,8 @@ const STAND_IN: u32 = O_NOATIME;
 
 /// Opens a real file with the program's `flags`.
 pub fn open(task: &mut Task, path: Path, flags: u32, mode: u32) -> Result<Fd> {
-    let open = |flags| real::open(path.directory, path.text, flags, mode);
-    let is_direct = flags & O_DIRECT != 0;
-    if !task.has_fix(Fix::DirectIo) {
-        let opened = open(flags);
-        task.kernel.has_direct_files |= is_direct && opened.is_ok();
-        return if is_direct && opened == Err(EINVAL) { open(flags & !O_DIRECT) } else { opened };
-    }
-
-    let fd = open(flags & !(O_DIRECT | STAND_IN))?;
-    if is_direct && is_regular(fd) {
+    let fd = real::open(path.directory, path.text, flags & !(O_DIRECT | STAND_IN), mode)?;
+    if flags & O_DIRECT != 0 && is_regular(fd) {
         task.kernel.has_direct_files = true;
         // This fails for the host's files of other users, which are read-only.
         real::set_status_flags(fd, flags & !O_DIRECT | STAND_IN);
@@ -53,7 +45,7 @@ pub fn set_status_flags(task: &mut Task, fd: Fd, flags: u32) -> Result {
 
 /// If `fd` uses direct I/O, waits while a fault has stalled the disk. Returns whether time has passed.
 pub fn wait_for_disk(task: &mut Task, fd: Fd, stat: &Stat) -> Result<bool> {
-    if !task.has_fix(Fix::DirectIo) || !record::is_on_disk(task, stat) || !is_direct(task, fd)? {
+    if !record::is_on_disk(task, stat) || !is_direct(task, fd)? {
         return Ok(false);
     }
     let began_ns = task.now_ns();
@@ -74,13 +66,12 @@ pub fn check_alignment(task: &Task, fd: Fd, offset: Option<usize>, buffers: Buff
     };
     let is_aligned = |number: usize| number.is_multiple_of(SECTOR_BYTES);
     let is_part_aligned = |part: Bytes| part.length == 0 || is_aligned(part.at.address() | part.length);
-    let are_parts_aligned = !task.has_fix(Fix::DirectIo) || buffers.parts().all(is_part_aligned);
+    let are_parts_aligned = buffers.parts().all(is_part_aligned);
     if is_aligned(offset | buffers.length()) && are_parts_aligned { Ok(()) } else { Err(EINVAL) }
 }
 
 fn is_direct(task: &Task, fd: Fd) -> Result<bool> {
-    let flag = if task.has_fix(Fix::DirectIo) { STAND_IN } else { O_DIRECT };
-    Ok(task.kernel.has_direct_files && real::status_flags(fd)? & flag != 0)
+    Ok(task.kernel.has_direct_files && real::status_flags(fd)? & STAND_IN != 0)
 }
 
 fn is_regular(fd: Fd) -> bool {

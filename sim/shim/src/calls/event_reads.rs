@@ -20,7 +20,7 @@ const CPU_TIMES_OFFSET: usize = 56;
 /// Rewrites the `count` bytes that the real kernel just read from `fd` into `buffers`, if they are such events.
 pub fn rewrite(task: &mut Task, fd: Fd, stat: &Stat, buffers: Buffers, count: usize) -> Result<()> {
     let has_file_type = stat.st_mode & S_IFMT != 0;
-    if has_file_type || count < INOTIFY_EVENT_BYTES || !task.has_fix(Fix::HostValues) {
+    if has_file_type || count < INOTIFY_EVENT_BYTES {
         return Ok(());
     }
     let mut link = [0; 48];

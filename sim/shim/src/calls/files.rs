@@ -103,7 +103,7 @@ fn set_timestamps(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 
     match (stat, modified) {
         (_, None) => overlays::touch(task, || stat),
         (Ok(stat), Some(time)) if time.tv_nsec != UTIME_OMIT => {
-            let modified_ns = encode_timestamp(task, time);
+            let modified_ns = encode_timestamp(time);
             overlays::set_modified_ns(task, &stat, modified_ns);
         }
         _ => {}
@@ -113,11 +113,11 @@ fn set_timestamps(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 
         record::touch(task, stat.st_ino, if modified.is_none() { Changed::Contents } else { Changed::Metadata });
         if accessed.is_none_or(|time| time.tv_nsec != UTIME_OMIT) {
             // An atime of zero follows the mtime.
-            let accessed_ns = accessed.map_or(0, |time| encode_timestamp(task, time));
+            let accessed_ns = accessed.map_or(0, encode_timestamp);
             task.files.set_accessed_ns(stat.st_ino, accessed_ns);
         }
         if let Some(modified) = modified.filter(|time| time.tv_nsec != UTIME_OMIT) {
-            record::file_metadata(task, stat.st_ino).modified_ns = encode_timestamp(task, modified);
+            record::file_metadata(task, stat.st_ino).modified_ns = encode_timestamp(modified);
         }
     }
 }
@@ -133,10 +133,7 @@ const EARLY_TIMESTAMP_BASE_NS: u64 = 0xe000_0000_0000_0000;
 
 /// Converts a file timestamp from the program into the unsigned form that the model stores. It is clamped to the range
 /// of ext4, and times up to the Unix epoch are encoded from [`EARLY_TIMESTAMP_BASE_NS`] on.
-fn encode_timestamp(task: &Task, time: Timespec) -> u64 {
-    if !task.has_fix(Fix::EarlyFileTimes) {
-        return time.ns();
-    }
+fn encode_timestamp(time: Timespec) -> u64 {
     let time = Timespec { tv_sec: time.tv_sec.clamp(*EXT4_SECONDS.start(), *EXT4_SECONDS.end()), ..time };
     if time.tv_sec >= 0 && time.ns() > 0 {
         return time.ns();
@@ -146,12 +143,12 @@ fn encode_timestamp(task: &Task, time: Timespec) -> u64 {
 
 /// Converts a file timestamp from the model's form into the one that `stat` reports. This reverses
 /// [`encode_timestamp`].
-pub fn decode_timestamp(task: &Task, stored_ns: u64) -> Timespec {
+pub fn decode_timestamp(stored_ns: u64) -> Timespec {
     match stored_ns.checked_sub(EARLY_TIMESTAMP_BASE_NS) {
-        Some(since_earliest_ns) if task.has_fix(Fix::EarlyFileTimes) => {
+        Some(since_earliest_ns) => {
             let time = Timespec::from_ns(since_earliest_ns);
             Timespec { tv_sec: time.tv_sec + EXT4_SECONDS.start(), ..time }
         }
-        _ => Timespec::from_ns(stored_ns),
+        None => Timespec::from_ns(stored_ns),
     }
 }

@@ -13,8 +13,7 @@ use crate::{
 /// Returns the key that identifies the futex at `word`. In shared memory, all processes get the same key, wherever they
 /// mapped it. Otherwise the key consists of the process that owns the memory, and the address.
 fn futex_key(task: &Task, word: Ptr<u32>) -> Key {
-    let process = if task.has_fix(Fix::SharedFutexes) { task.local.owner } else { task.kernel.schedule.process() };
-    let private_key = Key { memory: process.into(), place: word.address() as u64 };
+    let private_key = Key { memory: task.local.owner.into(), place: word.address() as u64 };
     shared::shared_futex_key(task, word.address()).unwrap_or(private_key)
 }
 

@@ -20,7 +20,7 @@ pub fn map_aligned(
     let length = requested.length.checked_next_multiple_of(PAGE_SIZE)?;
     let covers_huge_page = length >= offset.wrapping_neg() % HUGE_PAGE_SIZE + HUGE_PAGE_SIZE;
     let has_free_address = requested.at.is_null() && flags & (MAP_FIXED | MAP_FIXED_NOREPLACE | MAP_32BIT) == 0;
-    if !covers_huge_page || !has_free_address || flags & MAP_ANONYMOUS != 0 || !task.has_fix(Fix::AlignedMaps) {
+    if !covers_huge_page || !has_free_address || flags & MAP_ANONYMOUS != 0 {
         return None;
     }
     // The simulated disk is a tmpfs on every host.

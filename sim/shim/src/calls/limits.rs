@@ -79,7 +79,7 @@ pub fn prlimit64(task: &mut Task, pid: u32, resource: u32, new: Ptr<Rlimit>, old
         }
 
         if [RLIMIT_AS, RLIMIT_DATA, RLIMIT_FSIZE, RLIMIT_NOFILE, RLIMIT_STACK].contains(&resource) {
-            set_real_soft_limit(task, pid, resource, new.rlim_cur)?;
+            set_real_soft_limit(pid, resource, new.rlim_cur)?;
         }
         match resource {
             RLIMIT_NOFILE => {
@@ -93,9 +93,9 @@ pub fn prlimit64(task: &mut Task, pid: u32, resource: u32, new: Ptr<Rlimit>, old
 
 /// Makes the real kernel enforce a soft limit on the process `pid`, as far as the real hard limit allows. The shim's
 /// own mappings are added to a memory limit, so that the program can use all of it.
-fn set_real_soft_limit(task: &Task, pid: u32, resource: u32, soft: usize) -> Result<()> {
+fn set_real_soft_limit(pid: u32, resource: u32, soft: usize) -> Result<()> {
     let real_hard = real_limit(resource)?.rlim_max;
-    let shim_bytes = if task.has_fix(Fix::MemoryLimits) { start::mapped_bytes(resource) } else { 0 };
+    let shim_bytes = start::mapped_bytes(resource);
     let limit = Rlimit { rlim_cur: soft.saturating_add(shim_bytes).min(real_hard), rlim_max: real_hard };
     // SAFETY: the call only reads the structure.
     unsafe { sys!(__NR_prlimit64, pid, resource, lend(&limit), 0) }?;
@@ -120,8 +120,7 @@ pub fn real_limit(resource: u32) -> Result<Rlimit> {
 /// default cap on a simulated process's memory.
 pub fn has_data_limit(task: &mut Task) -> bool {
     let process = task.schedule().process();
-    task.has_fix(Fix::MemoryLimits)
-        && simulated_limits(task, process, RLIMIT_DATA).is_some_and(|[soft, _]| soft != RLIM_INFINITY)
+    simulated_limits(task, process, RLIMIT_DATA).is_some_and(|[soft, _]| soft != RLIM_INFINITY)
 }
 
 /// Makes a real call that maps memory for the shim or makes code writable, regardless of the program's memory limits.

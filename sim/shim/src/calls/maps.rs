@@ -174,7 +174,7 @@ fn attach_shadow(task: &mut Task, mut mapping: Mapping, fd: Option<Fd>) -> Resul
     task.files.set_mapped_writable(mapping.inode);
     // A store of unchanged bytes would rescue a page that a failed sync dropped, but no comparison can see it. So
     // assume that the program stores to every page.
-    let dirties_pages = task.has_fix(Fix::RealisticFailures) && mapping.seen_errors != 0;
+    let dirties_pages = mapping.seen_errors != 0;
 
     for_each_suspect_page(task, mapping, |task, page_offset, shadow_page| {
         let file_offset = mapping.offset + page_offset;
@@ -342,7 +342,7 @@ fn record_changed_pages(task: &mut Task, mapping: Mapping) {
 /// mapped file pages in the range are first marked for comparison with their shadow copy.
 pub fn madvise(task: &mut Task, range: Bytes, advice: u32) -> Result {
     note_changes_in_memory_range(task, range);
-    if advice == MADV_FREE && task.has_fix(Fix::HostValues) {
+    if advice == MADV_FREE {
         // The host would zero the pages whenever it runs short of memory.
         // SAFETY: `MADV_COLD` does not change the contents of memory.
         return unsafe { sys!(__NR_madvise, range.at, range.length, MADV_COLD) };
@@ -379,27 +379,14 @@ pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_A
     if !range.at.address().is_multiple_of(PAGE_SIZE) {
         return Err(EINVAL);
     }
-    if task.has_fix(Fix::MsyncRanges) {
-        if flags & MS_SYNC != 0 {
-            if flags & MS_ASYNC != 0 {
-                return Err(EINVAL);
-            }
-            sync_mappings(task, range)?;
+    if flags & MS_SYNC != 0 {
+        if flags & MS_ASYNC != 0 {
+            return Err(EINVAL);
         }
-        // SAFETY: with `MS_ASYNC`, the call only checks that the whole range is mapped.
-        return unsafe { sys!(__NR_msync, range.at, range.length, MS_ASYNC) }.map(drop);
+        sync_mappings(task, range)?;
     }
-    if flags & MS_SYNC != 0
-        && let Some(&mapping) = task.local.mappings.iter().find(|mapping| mapping.overlaps(range))
-    {
-        let start = mapping.offset + range.at.address().saturating_sub(mapping.start.address());
-        let has_work = true;
-        record::wait_for_sync(task, has_work);
-        record::apply_disk_faults(task, mapping.inode, Affected::Sync)?;
-        let end = start + range.length.next_multiple_of(PAGE_SIZE);
-        record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
-    }
-    Ok(())
+    // SAFETY: with `MS_ASYNC`, the call only checks that the whole range is mapped.
+    unsafe { sys!(__NR_msync, range.at, range.length, MS_ASYNC) }.map(drop)
 }
 
 /// Syncs the file pages that are mapped in a range of memory, in the order of their addresses.

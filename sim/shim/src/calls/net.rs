@@ -265,10 +265,9 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
     }
     match flags & !SUPPORTED_MSG_FLAGS {
         0 => {}
-        MSG_OOB if task.has_fix(Fix::UrgentData) && is_stream => return urgent::receive(task, socket, buffers, flags),
+        MSG_OOB if is_stream => return urgent::receive(task, socket, buffers, flags),
         // UDP ignores the flag.
-        MSG_OOB if task.has_fix(Fix::UrgentData) => {}
-        MSG_OOB => return Err(EINVAL),
+        MSG_OOB => {}
         // The error queue is always empty.
         MSG_ERRQUEUE => return Err(EAGAIN),
         _ => return Err(EOPNOTSUPP),
@@ -289,9 +288,7 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
 /// Sends the program's buffers on a network socket. This is the common part of all sending calls. `message` supplies
 /// the destination and the control messages, which TCP ignores.
 pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, message: Msghdr) -> Result {
-    let is_urgent = flags & !SUPPORTED_MSG_FLAGS == MSG_OOB
-        && task.has_fix(Fix::UrgentData)
-        && socket.model(task).protocol == Protocol::Stream;
+    let is_urgent = flags & !SUPPORTED_MSG_FLAGS == MSG_OOB && socket.model(task).protocol == Protocol::Stream;
     if flags & !SUPPORTED_MSG_FLAGS != 0 && !is_urgent {
         return Err(EOPNOTSUPP);
     }
@@ -329,8 +326,7 @@ pub fn schedule_close_check(task: &mut Task) {
 /// Prepares for closing or shutting down `fd`. If it is a TCP connection within this machine, the harness runs at the
 /// end of the call, so that the peer sees the close at once, as on Linux.
 pub fn deliver_close_locally(task: &mut Task, fd: Fd) {
-    if task.has_fix(Fix::InstantLoopback)
-        && let Ok(stat) = real::fstat(fd)
+    if let Ok(stat) = real::fstat(fd)
         && stat.is(S_IFSOCK)
         && let Some(slot) = task.net.find(stat.st_ino)
     {

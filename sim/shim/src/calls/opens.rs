@@ -56,7 +56,7 @@ fn open_permitted(task: &mut Task, path: Path, flags: u32, mode: u32) -> Result<
         task.schedule().refusals.has_leak_check = true;
     }
     if let Some(result) = net::proc_net::open(task, text).or_else(|| proc::open(task, path, text, flags)) {
-        return result.inspect(|fd| proc::apply_open_flags(task, *fd, flags));
+        return result.inspect(|fd| proc::apply_open_flags(*fd, flags));
     }
 
     let before = path.stat(0).ok();

@@ -146,7 +146,7 @@ fn clear_set_id_bits(
     path: impl Pathname + Copy,
     flags: u32,
 ) -> Result<()> {
-    if stat.st_mode & (S_ISUID | S_ISGID) == 0 || !task.has_fix(Fix::ChownClearsBits) {
+    if stat.st_mode & (S_ISUID | S_ISGID) == 0 {
         return Ok(());
     }
     real::fchownat(directory, path, UNCHANGED, UNCHANGED, flags)?;
@@ -177,7 +177,7 @@ fn change_owner(task: &mut Task, stat: &Stat, requested: Owner) -> Result<()> {
         return Err(EPERM);
     }
 
-    if task.has_fix(Fix::FileDetails) && record::is_on_disk(task, stat) {
+    if record::is_on_disk(task, stat) {
         record::touch(task, stat.st_ino, Changed::Metadata);
     }
     if new != old {

@@ -138,7 +138,7 @@ pub fn epoll_ctl(task: &mut Task, epoll: Fd, operation: u32, fd: Fd, event: Ptr<
         task.forward()?
     };
     // If the descriptor is ready already, a thread in `epoll_wait` must wake up.
-    if task.schedule().pollers.epoll_ctl_wakes && real::poll(epoll, POLLIN, 0) != Ok(0) {
+    if real::poll(epoll, POLLIN, 0) != Ok(0) {
         task.schedule().changed();
     }
     Ok(result)

@@ -445,9 +445,9 @@ pub fn open_generated(write: impl FnOnce(&mut FileWriter) -> Result<()>) -> Resu
 
 /// Reopens a generated file with the program's `flags` if they ask only for reading, because an in-memory file starts
 /// out writable. Chromium checks the access mode before it passes a descriptor to a child.
-pub fn apply_open_flags(task: &Task, fd: Fd, flags: u32) {
+pub fn apply_open_flags(fd: Fd, flags: u32) {
     let is_writable = || real::status_flags(fd).is_ok_and(|status| status & O_ACCMODE == O_RDWR);
-    if !task.has_fix(Fix::ProcAccessMode) || flags & O_ACCMODE != O_RDONLY || !is_writable() {
+    if flags & O_ACCMODE != O_RDONLY || !is_writable() {
         return;
     }
     let mut link = [0; 48];

@@ -14,7 +14,7 @@ use crate::prelude::*;
 pub fn socket(task: &mut Task, family: u32, type_and_flags: u32, protocol: u32) -> Result {
     task.process().uses_network = true;
     let fd = if family == AF_UNIX.into() {
-        task.forward().inspect(|fd| unix::host_values::set_default_buffers(task, real::to_fd(*fd)))?
+        task.forward().inspect(|fd| unix::host_values::set_default_buffers(real::to_fd(*fd)))?
     } else {
         net::create_socket(task, family, type_and_flags, protocol)?
     };
@@ -26,7 +26,7 @@ pub fn socket(task: &mut Task, family: u32, type_and_flags: u32, protocol: u32) 
 pub fn socketpair(task: &mut Task, _family: u32, _kind: u32, _protocol: u32, fds: Ptr<[u32; 2]>) -> Result<()> {
     permissions::forward_pair_creation(task, fds)?;
     for fd in fds.load()? {
-        unix::host_values::set_default_buffers(task, real::to_fd(fd as usize));
+        unix::host_values::set_default_buffers(real::to_fd(fd as usize));
     }
     Ok(())
 }
@@ -67,7 +67,7 @@ pub fn accept4(task: &mut Task, fd: Fd, peer: OutBuffer, Flags(flags): Flags<{ O
         Some(socket) => connect::accept(task, socket, peer, flags)?,
         None => {
             let accepted = unix::forward_without_blocking(task, fd, SO_RCVTIMEO)?;
-            unix::host_values::set_default_buffers(task, real::to_fd(accepted));
+            unix::host_values::set_default_buffers(real::to_fd(accepted));
             accepted
         }
     };

@@ -91,7 +91,7 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
     } else {
         round_down_to_block(offset)..end.next_multiple_of(BLOCK_BYTES)
     };
-    if task.has_fix(Fix::AllocatedBlocks) && !task.extents.set(inode, blocks, !punches_hole) {
+    if !task.extents.set(inode, blocks, !punches_hole) {
         turn::table_full(task, Table::Extents);
     }
     Ok(0)
@@ -103,7 +103,7 @@ pub fn count_written(task: &mut Task, bytes: u64) {
     /// The checks in real time allow a quarter more than the limit, which exceeds this for limits of 16 MiB and more.
     const CHECK_INTERVAL_BYTES: u64 = 4 << 20;
 
-    if !task.has_fix(Fix::SpaceChecks) || !task.kernel.settings.cluster {
+    if !task.kernel.settings.cluster {
         return;
     }
     task.outside.unchecked_bytes += bytes;
@@ -179,10 +179,8 @@ pub fn admit_new_block(task: &mut Task, directory_inode: u64) -> Result<()> {
 }
 
 /// Returns whether a disk-full fault is active on this machine, so that calls must check whether they need a new block.
-///
-/// Under older versions of the simulated kernel, this is always false, and a full disk rejects every write instead.
 pub fn is_full(task: &Task) -> bool {
-    task.has_fix(Fix::AllocatedBlocks) && task.kernel.has_disk_fault(Effect::DiskIsFull)
+    task.kernel.has_disk_fault(Effect::DiskIsFull)
 }
 
 /// Fails with `EIO` or `ENOSPC` if an injected write fault affects this call. If `fits_on_full_disk` is set, the call

@@ -27,7 +27,7 @@ pub fn visible_device_and_inode(task: &mut Task, device: u64, inode: u64) -> (u6
         return (DISK_DEVICE, inode);
     }
     let visible = task.outside.inode(device, inode);
-    if visible & REAL_INODE_FLAG != 0 && task.has_fix(Fix::HostValues) {
+    if visible & REAL_INODE_FLAG != 0 {
         return (OTHER_DEVICE, task.nameless.overflow_inode(device, inode));
     }
     (OTHER_DEVICE, visible)
@@ -88,7 +88,7 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     let times = if is_on_disk { task.files.get(real.st_ino).unwrap_or(off_disk) } else { off_disk };
 
     let initial_ns = initial_time_ns(task, &real);
-    let timestamp = |ns: u64| files::decode_timestamp(task, if ns == 0 { initial_ns } else { ns });
+    let timestamp = |ns: u64| files::decode_timestamp(if ns == 0 { initial_ns } else { ns });
     let st_mtime = timestamp(times.modified_ns);
     let st_ctime = timestamp(times.changed_ns);
     let accessed_ns = if is_on_disk { task.files.accessed_ns(real.st_ino) } else { None };
@@ -116,9 +116,6 @@ fn initial_time_ns(task: &Task, real: &Stat) -> u64 {
 /// Copies the times of an unchanged file on the disk into the model. Call this before the real kernel can stamp the
 /// file without a system call, as it does for a write through a mapping.
 pub fn pin_times(task: &mut Task, real: &Stat) {
-    if !task.has_fix(Fix::HostValues) {
-        return;
-    }
     let initial_ns = initial_time_ns(task, real);
     let file = record::file_metadata(task, real.st_ino);
     for ns in [&mut file.modified_ns, &mut file.changed_ns] {
@@ -217,11 +214,7 @@ pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>
 
     let real_stat = stat_from_statx(&real);
     call_log::note_time_seen(task, path, &real_stat);
-    let stat = if task.has_fix(Fix::FileDetails) {
-        simulate_stat_at(task, path, flags, real_stat)
-    } else {
-        simulate_stat(task, real_stat)
-    };
+    let stat = simulate_stat_at(task, path, flags, real_stat);
     if stat.st_rdev != 0 {
         // The file only pretends to be a device.
         real.stx_rdev_major = stat.st_rdev as u32 >> 8;

@@ -92,7 +92,7 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
 /// Whether syncs outside the simulated disk take as long as those on it. They do for a test, because the size of its
 /// project and `TMPDIR` decide where its files are.
 pub fn has_slow_mounts(task: &Task) -> bool {
-    task.outside.test.runs_test(task.kernel.schedule.host()) && task.has_fix(Fix::VariedMounts)
+    task.outside.test.runs_test(task.kernel.schedule.host())
 }
 
 /// Notes that a sync of a file failed, so that each of its open descriptors reports the error once. `reporter` is the

@@ -61,11 +61,8 @@ pub fn sched_rr_get_interval(task: &mut Task, pid: i32, out: Ptr<Timespec>) -> R
     const SLICE_NS: u64 = 4_000_000;
 
     task.forward()?;
-    if task.has_fix(Fix::HostValues) {
-        proc::check_same_machine(task, pid)?;
-        out.store(Timespec::from_ns(SLICE_NS))?;
-    }
-    Ok(())
+    proc::check_same_machine(task, pid)?;
+    out.store(Timespec::from_ns(SLICE_NS))
 }
 
 /// Reports whether two processes share a kernel object. The real order of different objects depends on their addresses,
@@ -75,9 +72,6 @@ pub fn kcmp(task: &mut Task, first_pid: i32, second_pid: i32) -> Result {
     const UNORDERED: usize = 3;
 
     let order = proc::forward(task, first_pid)?;
-    if !task.has_fix(Fix::HostValues) {
-        return Ok(order);
-    }
     proc::check_same_machine(task, second_pid)?;
     Ok(if order == 0 { 0 } else { UNORDERED })
 }
@@ -136,10 +130,8 @@ pub fn times(task: &mut Task, out: Ptr<[u64; 4]>) -> Result<u64> {
     /// The number of clock ticks per second.
     const USER_HZ: u64 = 100;
 
-    if task.has_fix(Fix::HostValues) {
-        let user_ns = time::cpu_time_ns(task, time::CALLING_THREAD, true);
-        out.store_optional([user_ns / (SECOND_NS / USER_HZ), 0, 0, 0])?;
-    }
+    let user_ns = time::cpu_time_ns(task, time::CALLING_THREAD, true);
+    out.store_optional([user_ns / (SECOND_NS / USER_HZ), 0, 0, 0])?;
     Ok(task.clock().monotonic_ns(task.now_ns()) / (SECOND_NS / USER_HZ))
 }
 
@@ -149,7 +141,7 @@ pub fn prctl(task: &mut Task, option: u32, value: u64) -> Result {
         // These options are simulated.
         PR_SET_PDEATHSIG if value <= _NSIG.into() => task.process().orphan_signal = value as u32,
         PR_SET_KEEPCAPS => task.identity().keeps_rights = value != 0 && task.identity().may_change(),
-        PR_CAPBSET_READ if capabilities::is_reserved(task, value) => {}
+        PR_CAPBSET_READ if capabilities::is_reserved(value) => {}
 
         // These go to the real kernel.
         PR_SET_NAME | PR_GET_NAME | PR_GET_DUMPABLE | PR_SET_DUMPABLE | PR_CAPBSET_READ | PR_GET_SECUREBITS => {

@@ -4,7 +4,7 @@
 //! counter, computation takes no simulated time, so a loop that polls a clock would never end. Each read therefore
 //! advances the clock a little.
 
-use crate::{busy, cases, kernel::sources, loop_rules::spins, prelude::*};
+use crate::{busy, cases, kernel::sources, prelude::*};
 
 /// The simulated time that one clock read takes. Without it, a loop that waits for a certain time would never end.
 const CLOCK_READ_NS: u64 = 50;
@@ -31,7 +31,6 @@ pub const CALLING_THREAD: u32 = 0;
 /// thread's last system call, minus [`BUSY_LOOP_READS`]. The result is therefore zero unless the thread is in a busy
 /// loop.
 pub fn count_cpu_read(task: &mut Task) -> u64 {
-    spins::abandon_detection(task);
     let thread_state = frames::thread_state(task);
     thread_state.cpu_reads_since_syscall += 1;
     thread_state.cpu_reads_since_syscall.saturating_sub(BUSY_LOOP_READS)
@@ -40,18 +39,12 @@ pub fn count_cpu_read(task: &mut Task) -> u64 {
 /// Returns the simulated time as a program reads it. Crypto libraries reject a clock without jitter.
 pub fn observed_now_ns(task: &Task) -> u64 {
     let now_ns = task.now_ns();
-    if !task.has_fix(Fix::ClockJitter) {
-        return now_ns;
-    }
     // A hash consumes no random number, so reading a clock does not change the order of the threads.
     now_ns + sources::split(task.kernel.settings.seed, now_ns) % (JITTER_NS_MAX + 1)
 }
 
 /// Returns the count by which a series of `reads` slows down, if its first reads count `divisor` times less.
-pub fn discount_entropy_reads(task: &Task, reads: u64, divisor: u64) -> u64 {
-    if !task.has_fix(Fix::ClockJitter) {
-        return reads;
-    }
+pub fn discount_entropy_reads(reads: u64, divisor: u64) -> u64 {
     reads.min(ENTROPY_READS) / divisor + reads.saturating_sub(ENTROPY_READS)
 }
 
@@ -88,13 +81,12 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
     let (calls_at_last_read, earlier_reads) = task.local.clock_reads;
     let consecutive_reads = if calls == calls_at_last_read { earlier_reads + 1 } else { 0 };
     task.local.clock_reads = (calls, consecutive_reads);
-    spins::abandon_detection(task);
     busy::on_clock_read(task);
 
     let thread_state = frames::thread_state(task);
     thread_state.clock_reads_since_syscall += 1;
     let extra_ns = if thread_state.cpu_reads_since_syscall > BUSY_LOOP_READS { CALIBRATION_LOOP_NS } else { 0 };
-    let slowdowns = discount_entropy_reads(task, consecutive_reads, ENTROPY_DIVISOR) / READS_PER_SLOWDOWN;
+    let slowdowns = discount_entropy_reads(consecutive_reads, ENTROPY_DIVISOR) / READS_PER_SLOWDOWN;
     spend_cpu_time(task, CLOCK_READ_NS * (1 + slowdowns) + extra_ns);
 
     match clock {

@@ -149,10 +149,7 @@ pub fn timer_gettime(task: &mut Task, id: u32, out: ItimerspecPtr) -> Result<()>
 /// Returns how often a POSIX timer expired again while its last delivered signal was pending.
 pub fn timer_getoverrun(task: &mut Task, id: u32) -> Result<u32> {
     let slot = posix_timer_slot(task, id)?;
-    if task.has_fix(Fix::TimerDetails) {
-        return Ok(task.schedule().timer_overruns[slot]);
-    }
-    Ok(task.schedule().alarms[slot].count.saturating_sub(1))
+    Ok(task.schedule().timer_overruns[slot])
 }
 
 pub fn timer_delete(task: &mut Task, id: u32) -> Result<()> {
@@ -191,7 +188,6 @@ fn timerfd_slot(task: &Task, fd: Fd) -> Result {
 /// Whether `fd` is a `timerfd`, which is never writable, although its real `eventfd` is.
 pub fn is_unwritable(task: &Task, fd: Fd) -> bool {
     task.local.has_timers
-        && task.has_fix(Fix::UnwritableTimers)
         && task.owns_memory()
         && task.local.timer_slots.get(fd.index()).is_some_and(|entry| *entry != 0)
 }

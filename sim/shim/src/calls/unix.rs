@@ -112,16 +112,14 @@ fn refuse_host_socket(task: &mut Task, sockaddr: Bytes) -> Result<()> {
 
 /// Forwards `bind` on a Unix socket. If that creates a socket file, the file gets a simulated owner and mtime.
 pub fn bind(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
-    if task.has_fix(Fix::HostValues) && sockaddr.length == u16::BYTES && sockaddr.at.cast().load() == Ok(AF_UNIX) {
+    if sockaddr.length == u16::BYTES && sockaddr.at.cast().load() == Ok(AF_UNIX) {
         return host_values::autobind(task, fd);
     }
     task.forward()?;
     if let Some(stat) = stat_socket_path(sockaddr) {
         permissions::take_ownership(task, &stat);
         overlays::touch(task, || Ok(stat));
-        if task.has_fix(Fix::HostValues)
-            && let Some(directory) = stat_socket_directory(sockaddr)
-        {
+        if let Some(directory) = stat_socket_directory(sockaddr) {
             overlays::touch(task, || Ok(directory));
             if record::is_on_disk(task, &stat) {
                 record::touch(task, stat.st_ino, Changed::Contents);
@@ -143,8 +141,8 @@ pub fn connect(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
 
 /// Forwards `setsockopt` on a Unix socket.
 pub fn setsockopt(task: &mut Task, fd: Fd, level: u32, option: u32) -> Result<()> {
-    host_values::check_option(task, fd, (level, option))?;
-    if (level, option) == (SOL_SOCKET, SO_PASSCRED) && task.has_fix(Fix::HostValues) {
+    host_values::check_option(fd, (level, option))?;
+    if (level, option) == (SOL_SOCKET, SO_PASSCRED) {
         task.outside.passes_credentials = true;
     }
     forward_and_wake(task)
@@ -153,7 +151,7 @@ pub fn setsockopt(task: &mut Task, fd: Fd, level: u32, option: u32) -> Result<()
 /// Forwards `getsockopt` on a Unix socket. For `SO_PEERCRED`, it substitutes the peer's simulated user and group, which
 /// the real kernel does not know.
 pub fn getsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, out: OutBuffer) -> Result<()> {
-    host_values::check_option(task, fd, (level, option))?;
+    host_values::check_option(fd, (level, option))?;
     forward_and_wake(task)?;
     host_values::rewrite_option(task, fd, (level, option), out)?;
     if level == SOL_SOCKET && option == SO_PEERCRED && out.length.load()? as usize == Ucred::BYTES {
@@ -188,7 +186,7 @@ pub fn recvfrom(task: &mut Task, fd: Fd, buffer: Bytes, flags: u32, sender: OutB
 
 /// Waits for more data in a read that already has some. Any signal handler ends the wait.
 fn wait_for_rest(task: &mut Task, fd: Fd, flags: u32) -> Result<()> {
-    if !task.has_fix(Fix::PartialReads) || flags & MSG_DONTWAIT != 0 || !real::is_blocking(fd) {
+    if flags & MSG_DONTWAIT != 0 || !real::is_blocking(fd) {
         return Ok(());
     }
     let until_ns = socket_deadline(task, fd, SO_RCVTIMEO);
@@ -204,7 +202,7 @@ pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
     let request = message.load();
     let mut total = retry_while_blocked(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, real_flags))?;
 
-    let waits_for_all = flags & (MSG_WAITALL | MSG_PEEK | MSG_OOB) == MSG_WAITALL && task.has_fix(Fix::WaitAll);
+    let waits_for_all = flags & (MSG_WAITALL | MSG_PEEK | MSG_OOB) == MSG_WAITALL;
     if waits_for_all && total > 0 && real::getsockopt(fd, SO_TYPE) == Ok(SOCK_STREAM) {
         let request = request?;
         let buffers = Buffers::new(request.msg_iov, request.msg_iovlen)?;

@@ -21,7 +21,7 @@ use crate::{calls::limits::without_memory_limits, prelude::*, start};
 /// The address of the counter's memory, which is close enough to the shim's code for 32-bit distances.
 const AREA: usize = SHIM + (1 << 28);
 
-/// The size of the counter's memory. Programs can see it in `/proc/self/maps`, so it must not change between releases.
+/// The size of the counter's memory. Programs can see it in `/proc/self/maps`, so a change affects traces.
 const AREA_BYTES: usize = 1 << 29;
 
 /// The address of the [`Cache`]. The start of the area, below it, is the stack on which [`on_exit`] runs.

@@ -177,7 +177,7 @@ pub fn on_case_start(task: &mut Task) {
 /// Lets a system call shorten the later gaps.
 pub fn on_call(task: &mut Task) {
     // Another process, or the harness, may have seen the case start.
-    if task.local.counter.preemption.case != task.delays.cases.started && task.has_fix(Fix::CaseBoundaries) {
+    if task.local.counter.preemption.case != task.delays.cases.started {
         task.local.counter.preemption.case = task.delays.cases.started;
         on_case_start(task);
     }

@@ -25,7 +25,6 @@ const COUNTED_ENTRIES_MAX: usize = 1 << 23;
 /// Where the stack check at the start of a Go function finds the pointer to the current goroutine.
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Goroutine {
     /// The function has no such check.
     #[default]
@@ -39,7 +38,6 @@ pub enum Goroutine {
 /// A function whose first instruction can have a breakpoint.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Point {
     /// A bit mask of the watches (plan steps that wait for a function) whose pattern matches this function.
     pub watches: u64,
@@ -79,7 +77,6 @@ impl Watch {
 /// One entry of a thread into a function that has a breakpoint.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Entered {
     /// The simulated time of the entry.
     pub at_ns: u64,
@@ -99,7 +96,6 @@ struct ListedFile {
 
 /// The function breakpoints of a run, and the steps that wait for them. It is empty when zeroed.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Breakpoints {
     /// A bit mask of the simulated machines whose programs get breakpoints.
     pub hosts: u64,

@@ -22,7 +22,6 @@ pub const NO_CALL: usize = usize::MAX;
 
 /// The settings and the shared state of the jump counter.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Counter {
     /// A bit mask of the machines on which a process counts once it has something to poll, such as a second thread.
     pub hosts: u64,
@@ -47,7 +46,6 @@ pub struct Counter {
 /// The reason why a loop ended a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-#[non_exhaustive]
 pub enum CounterEnd {
     /// A process that does not count is waiting in a loop, which it can never leave.
     NeedsCounter,

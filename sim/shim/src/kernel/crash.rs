@@ -11,7 +11,6 @@ pub(crate) const FUNCTION_NAME_BYTES: usize = 200;
 
 /// The registers from which the harness walks stacks, and the name that it found for the latest crash.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Crash {
     /// The values of `rip`, `rsp` and `rbp` in the crashing thread.
     pub registers: [u64; 3],

@@ -13,7 +13,6 @@ const HANDLER_STACK_BYTES_MAX: u64 = 1 << 20;
 
 /// The open handlers of all threads, and the shim's request to check some of them.
 #[repr(C)]
-#[non_exhaustive]
 pub struct CrashHandlers {
     /// Whether any thread has entered such a handler in this run.
     pub is_used: bool,
@@ -28,7 +27,6 @@ pub struct CrashHandlers {
 /// A handler that a thread has entered.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct OpenHandler {
     /// The thread's ID, or zero if the entry is unused. An earlier thread in the same slot may have left the entry.
     pub tid: u32,

@@ -61,7 +61,6 @@ pub fn name(number: usize) -> &'static str {
 
 /// The delay settings of a run, and the call counts of each thread. When zeroed, it causes no delays.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Delays {
     /// The upper bound on the length of a delay, or zero for no delays. The lower bound is a quarter of this value.
     pub longest_ns: u64,
@@ -88,7 +87,6 @@ pub struct Delays {
 
 /// The state with which the shim's `cases` module follows the cases of a standalone test.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Cases {
     /// Whether the shim looks for the starts of cases.
     pub are_followed: bool,

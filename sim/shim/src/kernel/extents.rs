@@ -32,6 +32,8 @@ struct Extent {
 pub struct Extents {
     /// The number of extents, which is also the index of the one added last.
     count: u32,
+    /// One more than the highest inode that has an extent.
+    inodes_used: usize,
     /// For each inode, the index of its newest extent, or [`NO_EXTENT`].
     newest: [u32; INODES],
     /// The extents of all files. Index 0 is unused.
@@ -55,7 +57,14 @@ impl Extents {
         *free = Extent { begin: range.start, end: range.end, older: *newest, is_allocated };
         self.count += 1;
         *newest = self.count;
+        self.inodes_used = self.inodes_used.max(inode as usize + 1);
         true
+    }
+
+    /// Forgets all files, because a new disk reuses their inodes.
+    pub fn clear(&mut self) {
+        self.newest[..self.inodes_used].fill(NO_EXTENT);
+        (self.count, self.inodes_used) = (0, 0);
     }
 
     /// Frees all of a file's allocated ranges from `offset` on.

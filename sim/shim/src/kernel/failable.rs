@@ -18,7 +18,6 @@ pub const FAILED_WRITE_NOTE: &str = "\0failed write";
 
 /// A kind of system call that can fail even on a healthy machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Failable {
     /// Writes to a file, or changes its length.
     Write,
@@ -76,7 +75,6 @@ impl Failable {
 
 /// The state through which the harness watches system calls in a cluster, and tells the shim to make one fail.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct FailableCalls {
     /// A bit mask of the [`Failable`] kinds of calls that the shim reports to the harness, with [`CALL_NOTE_PREFIX`].
     pub reported_kinds: u16,

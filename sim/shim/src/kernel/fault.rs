@@ -111,7 +111,8 @@ mod tests {
     fn a_fault_skips_calls_and_then_affects_the_next_ones() {
         let mut settings = Settings::default();
         settings.faults[0] = Some(Fault { effect: Effect::SyncFails, from_ns: 0, skip: 2, count: 1 });
-        let mut kernel = Box::new(Kernel::new(settings, 10));
+        let mut kernel = Box::new(Kernel::EMPTY);
+        kernel.configure(settings, 10);
         assert_eq!(kernel.disk_fault(Affected::Write), None);
         let syncs: Vec<_> = (0..4).map(|_| kernel.disk_fault(Affected::Sync)).collect();
         assert_eq!(syncs, [None, None, Some(Effect::SyncFails), None]);
@@ -121,7 +122,8 @@ mod tests {
     fn a_fault_has_no_effect_before_its_start_time() {
         let mut settings = Settings::default();
         settings.faults[3] = Some(Fault { effect: Effect::DiskIsFull, from_ns: u64::MAX, skip: 0, count: 1 });
-        let mut kernel = Box::new(Kernel::new(settings, 10));
+        let mut kernel = Box::new(Kernel::EMPTY);
+        kernel.configure(settings, 10);
         assert_eq!(kernel.disk_fault(Affected::Write), None);
         kernel.schedule.now_ns = u64::MAX;
         assert_eq!(kernel.disk_fault(Affected::Write), Some(Effect::DiskIsFull));

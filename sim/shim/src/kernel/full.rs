@@ -35,7 +35,6 @@ macro_rules! tables {
     ($($(#[$attribute:meta])? $name:ident => $capacity:expr, $contents:literal;)*) => {
         /// A fixed-size table that ends the run when it is full.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Table {
             $(#[doc = $contents] $(#[$attribute])? $name,)*
         }
@@ -68,7 +67,8 @@ mod tests {
 
     #[test]
     fn a_full_record_ends_the_run_and_names_its_limit() {
-        let mut kernel = Box::new(Kernel::new(Settings::default(), 10));
+        let mut kernel = Box::new(Kernel::EMPTY);
+        kernel.configure(Settings::default(), 10);
         assert_eq!(kernel.reserve(RECORD_BYTES), None);
         assert_eq!(LIMITS[kernel.end_details[0] as usize], (RECORD_BYTES, "bytes of writes and output in its record"));
     }

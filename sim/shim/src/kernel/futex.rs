@@ -80,7 +80,7 @@ mod tests {
 
     /// Returns a schedule in which `count` threads wait on futex `A`, each with its own bit. One more is running.
     fn with_waiters(count: u32) -> Box<Schedule> {
-        let mut schedule = Box::new(Schedule::new(5, 0, false));
+        let mut schedule = Box::new(Schedule::EMPTY);
         for slot in 0..=count {
             schedule.add_thread(0);
             schedule.holder = slot;

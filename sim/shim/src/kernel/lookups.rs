@@ -16,7 +16,6 @@ const PATH_BUFFER_BYTES: usize = 1 << 25;
 /// of its own.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Lookup {
     /// The simulated machine on which the program runs.
     pub host: u32,
@@ -54,7 +53,6 @@ struct StoredLookup {
 /// The distinct host paths that a run's programs looked up. The run's cached result is valid only while these paths
 /// stay the same. When zeroed, the list is empty, and the shim does not record lookups.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Lookups {
     /// The real time at which the shim started recording lookups, or zero if it does not record them.
     pub began_ns: u64,

@@ -33,7 +33,7 @@ pub(crate) use self::{
     groups::Membership,
     socket::{Cork, Interface},
 };
-use super::{clock::Clock, schedule::Schedule, version::Fix};
+use super::{clock::Clock, schedule::Schedule};
 use crate::abi::{SO_RCVBUF, SO_SNDBUF, SOL_SOCKET};
 
 /// The maximum number of live sockets on all machines. The harness needs a descriptor for each.
@@ -319,11 +319,8 @@ fn is_send(kind: Kind) -> bool {
 
 impl Schedule {
     /// Lets the harness run at the end of the current call, to deliver the data that the call sent to its own machine.
-    /// Linux also delivers loopback traffic before the call returns. Does nothing in kernel versions without
-    /// [`Fix::InstantLoopback`].
+    /// Linux also delivers loopback traffic before the call returns.
     pub(crate) fn deliver_locally(&mut self) {
-        if self.has_fix(Fix::InstantLoopback) {
-            self.harness_ns = self.harness_ns.min(self.now_ns);
-        }
+        self.harness_ns = self.harness_ns.min(self.now_ns);
     }
 }

@@ -43,7 +43,6 @@ impl PendingHold {
 /// can inject a fault. Initially, syncs take no time, and no call is watched.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Pace {
     /// The mean duration of a sync.
     pub sync_ns: u64,
@@ -150,12 +149,7 @@ impl Kernel {
     pub fn sync_end_ns(&mut self, has_work: bool) -> u64 {
         let now_ns = self.schedule.now_ns;
         let mean_ns = if has_work { self.pace.sync_ns } else { 0 };
-        let jitter_ns = match self.schedule.sync_stream() {
-            _ if mean_ns == 0 => 0,
-            Some(stream) => stream.below(mean_ns),
-            // A hash of the start time consumes no number from a shared stream.
-            None => (now_ns.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24) % mean_ns,
-        };
+        let jitter_ns = if mean_ns == 0 { 0 } else { self.schedule.sync_stream().below(mean_ns) };
         let end_ns = now_ns + mean_ns / 2 + jitter_ns;
 
         let stalled_until_ns = self.pace.stalled_until_ns.get(self.schedule.host() as usize).copied().unwrap_or(0);

@@ -21,7 +21,6 @@ pub const UNWATCHED: u64 = 0;
 /// The shim's latest request to the harness for tracking which pages of a memory-mapped file may have changed, and the
 /// harness's response. The file is on a simulated disk.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Pages {
     /// The kind of request.
     pub request: Request,
@@ -45,7 +44,6 @@ pub struct Pages {
 /// A kind of request with which the shim and the harness track which pages of a memory-mapped file may have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-#[non_exhaustive]
 pub enum Request {
     /// Reports a new small mapping. The shim always compares all of its pages.
     MapSmall,

@@ -39,9 +39,6 @@ pub(crate) struct Pollers {
     hosts_sharing_descriptors: u64,
     /// The polling state of the process in each slot.
     processes: [PollState; PROCESSES],
-    /// Whether `epoll_ctl` wakes the threads that wait on an epoll set, if the set is ready afterwards. This flag is
-    /// separate from the kernel version, because an old plan can enable this fix without the others.
-    pub(crate) epoll_ctl_wakes: bool,
 }
 
 /// The sockets that one process polls, and which of its threads, if any, is known to have nothing ready.
@@ -69,7 +66,6 @@ impl Pollers {
         last_socket_events: [0; _],
         hosts_sharing_descriptors: 0,
         processes: [PollState::NEW; PROCESSES],
-        epoll_ctl_wakes: false,
     };
 
     /// Resets the polling state for a new process. It inherits the epoll instances of its parent, if it has one, and
@@ -108,11 +104,6 @@ impl Pollers {
 }
 
 impl Schedule {
-    /// From now on, adding a ready descriptor to an epoll set wakes the threads that wait on the set.
-    pub fn wake_at_epoll_ctl(&mut self) {
-        self.pollers.epoll_ctl_wakes = true;
-    }
-
     /// Records that the running process polls the socket in `slot`, so that activity on that socket makes the polling
     /// thread run again.
     pub(crate) fn note_polled_socket(&mut self, slot: u32) {

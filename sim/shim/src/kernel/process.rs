@@ -8,7 +8,6 @@ use super::{
     schedule::{NEVER, Schedule, State, THREADS, Wait, WaitKind},
     signal::{CHILD, News, Notice},
     timer::Alarm,
-    version::Fix,
 };
 
 /// The maximum number of live processes on all machines.
@@ -105,8 +104,8 @@ impl Schedule {
     /// Adds a child of the running process, with one thread. Returns the thread's slot, or `None` if a table is full.
     pub fn add_process(&mut self) -> Option<u32> {
         let parent = self.process();
-        let Process { caught, ignored, host, program, uses_network, .. } = self.processes[parent as usize];
-        let wants_no_news = self.processes[parent as usize].wants_no_news && self.has_fix(Fix::SignalDetails);
+        let Process { caught, wants_no_news, ignored, host, program, uses_network, .. } =
+            self.processes[parent as usize];
         let child = Process { caught, wants_no_news, ignored, host, program, uses_network, ..Process::new(0, parent) };
         let (_, thread) = self.insert_process(child)?;
         Some(thread)
@@ -228,7 +227,7 @@ mod tests {
 
     #[test]
     fn the_slots_of_exited_processes_are_reused() {
-        let mut schedule = Box::new(Schedule::new(1, 0, false));
+        let mut schedule = Box::new(Schedule::EMPTY);
         schedule.add_thread(0);
         schedule.processes[0].is_alive = true;
         for _ in 0..3 * PROCESSES {
@@ -241,7 +240,7 @@ mod tests {
 
     #[test]
     fn the_slot_of_a_program_is_not_reused_while_a_descendant_lives() {
-        let mut schedule = Box::new(Schedule::new(1, 0, false));
+        let mut schedule = Box::new(Schedule::EMPTY);
         schedule.holder = schedule.add_program(0).expect("there is a slot");
         let first = schedule.process();
         schedule.add_process();
@@ -255,7 +254,7 @@ mod tests {
 
     #[test]
     fn only_the_vfork_child_releases_its_parent() {
-        let mut schedule = Box::new(Schedule::new(1, 0, false));
+        let mut schedule = Box::new(Schedule::EMPTY);
         schedule.add_thread(0);
         schedule.processes[0].is_alive = true;
         let [other, vfork_child] = [0, 1].map(|_| {

@@ -53,16 +53,6 @@ pub const UNLOCK: [u8; 5] = [0xbe, 1, 0, 0, 0];
 /// [`UNLOCK`] with `int 0xa3` written over its start, so that an unlock traps into the shim's `unlocks` module.
 pub const UNLOCK_MARK: [u8; 5] = [0xcd, 0xa3, 0, 0, 0];
 
-/// The first bytes of `cmp rsp, [r14 + 16]`, one form of the stack check at the start of a Go function.
-pub const GO_COMPARE: [u8; 2] = [0x49, 0x3b];
-/// The first bytes of `lea r12, [rsp - FRAME]`, another form of the stack check at the start of a Go function.
-pub const GO_LOAD: [u8; 2] = [0x4c, 0x8d];
-
-/// `int 0xa5`, which replaces [`GO_COMPARE`] so that the function traps into the shim's `go_preemption` module.
-pub const GO_COMPARE_MARK: [u8; 2] = [0xcd, 0xa5];
-/// `int 0xa6`, which replaces [`GO_LOAD`] so that the function traps into the shim's `go_preemption` module.
-pub const GO_LOAD_MARK: [u8; 2] = [0xcd, 0xa6];
-
 /// Identifies a file and its version, by its device, inode, size and ctime.
 pub type Key = [u64; 4];
 
@@ -84,8 +74,6 @@ pub struct Processor {
     pub features: [u32; FEATURE_WORDS.len()],
     /// The file that the running thread is asking the harness to scan, and that thread's descriptor for it.
     pub question: (Key, i32),
-    /// Whether the patches also cover the stack checks of Go functions, so that busy goroutines can be preempted.
-    pub marks_go: bool,
     /// The number of CPUs besides the first. They only size thread pools, because one thread runs at a time.
     pub extra_cpus: u32,
     /// The programs of this many machines may use those CPUs.

@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn the_queues_agree_with_a_scan_of_all_threads() {
-        let mut schedule = Box::new(Schedule::new(1, 0, false));
+        let mut schedule = Box::new(Schedule::EMPTY);
         let mut random = Random::new(7);
         for _ in 0..200 {
             schedule.add_thread(0);

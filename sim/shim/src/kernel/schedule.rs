@@ -5,7 +5,7 @@
 //! simulated time a little, and when all threads are blocked, the time jumps to the next timer.
 //!
 //! `thread` defines the state of a thread, and `switching` decides when to switch threads and to which one. `lottery`
-//! makes that choice if threads have their own random streams. Sibling modules, such as `process`, `futex`, `signal`
+//! makes the random part of that choice. Sibling modules, such as `process`, `futex`, `signal`
 //! and `timer`, add more methods to [`Schedule`].
 
 mod lottery;
@@ -16,17 +16,15 @@ pub use self::thread::{Key, SharedThread, State, Thread, Wait, WaitKind};
 use super::{
     counter::Counter,
     pollers::Pollers,
-    process::{INITIAL_OPEN_FILE_LIMITS, NO_PARENT},
+    process::{INITIAL_OPEN_FILE_LIMITS, NO_PARENT, PROCESSES, Process},
     queues::{Queue, Queues},
     random::Random,
     signal::{NOTICES, Notice},
+    sources::{Seeds, Source},
     streams::Streams,
     timer::{ALARMS, Alarm},
 };
 use crate::abi::SECOND_NS;
-
-// These paths are released API. New code should import the items from `process`.
-pub use super::process::{PROCESSES, Process};
 
 /// The number of thread slots, for all machines together. Unit tests use fewer, because they build the model on a small
 /// stack.
@@ -99,15 +97,8 @@ pub struct Schedule {
     pub leaving_process: u32,
     /// The most recently assigned thread or process ID.
     pub last_tid: u32,
-    /// The number of system calls so far. Each [spin](Schedule::spin), in which a busy-waiting thread lets others run,
-    /// counts as a call too.
+    /// The number of system calls so far.
     pub calls: u64,
-    /// The value of `calls` right after the last [spin](Schedule::spin), or zero if there was none.
-    pub last_spin: u64,
-    /// The slot of a thread that the harness suspects of looping endlessly. Until the thread makes a system call, it
-    /// lets others run at every interrupt, as if it were busy-waiting. This shows whether another thread would end its
-    /// loop.
-    pub looping_thread: Option<u32>,
     /// Whether any program uses inotify. If so, every call wakes the threads that wait for a change.
     pub watches_files: bool,
     /// Whether the main thread of any process has read a clock, slept or set a timeout.
@@ -160,67 +151,56 @@ pub struct Schedule {
     pub counter: Counter,
     /// For each POSIX timer, the number of further expirations that its last delivered signal stood for.
     pub(crate) timer_overruns: [u32; ALARMS],
-    /// For each thread slot, the number of *idle* spins since the thread's last system call. In a spin, a busy-waiting
-    /// thread lets others run. A spin is idle if no thread made a call since the previous spin of any thread.
-    pub(crate) idle_spins: [u32; THREADS],
-    /// The version of the simulated kernel, which determines the [`Fix`](super::version::Fix)es that apply.
-    pub(super) version: u32,
     pub refusals: super::refusals::Refusals,
 }
 
 impl Schedule {
-    /// Returns a scheduler without threads or live processes. [`Settings`](super::Settings) describes the arguments.
-    pub const fn new(seed: u64, preempt: u64, starve: bool) -> Self {
-        Self {
-            now_ns: SECOND_NS,
-            harness_ns: NEVER,
-            slice_end_ns: 0,
-            holder: 0,
-            threads_used: 0,
-            processes_used: 1,
-            last_process: 0,
-            leaving_thread: u32::MAX,
-            leaving_process: 0,
-            last_tid: 1,
-            calls: 0,
-            last_spin: 0,
-            looping_thread: None,
-            watches_files: false,
-            has_timed_main_thread: false,
-            shared_memories: 0,
-            switches: 0,
-            idle_yields: 0,
-            random: Random::new(seed ^ SCHEDULE_SEED_SALT),
-            streams: Streams::UNUSED,
-            preempt_one_in: preempt,
-            starves_threads: starve,
-            next_starvation_ns: 0,
-            paused_hosts: 0,
-            idle_time_jumps: 0,
-            alarm_ns: NEVER,
-            alarms_used: 0,
-            alarms: [Alarm::NONE; ALARMS],
-            notices: [Notice::NONE; NOTICES],
-            notified: 0,
-            threads: [Thread { state: State::Free, ..Thread::ready(0) }; THREADS],
-            processes: [Process { is_alive: false, ..Process::new(0, NO_PARENT) }; PROCESSES],
-            open_file_limits: [INITIAL_OPEN_FILE_LIMITS; PROCESSES],
-            queues: Queues::EMPTY,
-            pollers: Pollers::NONE,
-            thread_cpu_ns: [0; THREADS],
-            process_cpu_ns: [0; PROCESSES],
-            counter: Counter::OFF,
-            timer_overruns: [0; ALARMS],
-            idle_spins: [0; THREADS],
-            version: super::version::FIRST,
-            refusals: super::refusals::Refusals::NONE,
-        }
-    }
+    /// A scheduler without threads, live processes or seeds.
+    pub(super) const EMPTY: Self = Self {
+        now_ns: SECOND_NS,
+        harness_ns: NEVER,
+        slice_end_ns: 0,
+        holder: 0,
+        threads_used: 0,
+        processes_used: 1,
+        last_process: 0,
+        leaving_thread: u32::MAX,
+        leaving_process: 0,
+        last_tid: 1,
+        calls: 0,
+        watches_files: false,
+        has_timed_main_thread: false,
+        shared_memories: 0,
+        switches: 0,
+        idle_yields: 0,
+        random: Random::new(0),
+        streams: Streams::UNUSED,
+        preempt_one_in: 0,
+        starves_threads: false,
+        next_starvation_ns: 0,
+        paused_hosts: 0,
+        idle_time_jumps: 0,
+        alarm_ns: NEVER,
+        alarms_used: 0,
+        alarms: [Alarm::NONE; ALARMS],
+        notices: [Notice::NONE; NOTICES],
+        notified: 0,
+        threads: [Thread { state: State::Free, ..Thread::ready(0) }; THREADS],
+        processes: [Process { is_alive: false, ..Process::new(0, NO_PARENT) }; PROCESSES],
+        open_file_limits: [INITIAL_OPEN_FILE_LIMITS; PROCESSES],
+        queues: Queues::EMPTY,
+        pollers: Pollers::NONE,
+        thread_cpu_ns: [0; THREADS],
+        process_cpu_ns: [0; PROCESSES],
+        counter: Counter::OFF,
+        timer_overruns: [0; ALARMS],
+        refusals: super::refusals::Refusals::NONE,
+    };
 
-    /// Replaces the seed and the preemption and starvation settings of a scheduler that has not run yet. It works in
-    /// place, whereas [`Schedule::new`] needs a large stack.
-    pub(super) const fn configure(&mut self, seed: u64, preempt: u64, starve: bool) {
-        self.random = Random::new(seed ^ SCHEDULE_SEED_SALT);
+    /// Sets the seeds of a scheduler that has not run yet. [`Settings`](super::Settings) describes the other arguments.
+    pub(super) fn configure(&mut self, seeds: Seeds, preempt: u64, starve: bool) {
+        self.random = Random::new(seeds.get(Source::ThreadOrder) ^ SCHEDULE_SEED_SALT);
+        self.streams.seeds = seeds;
         self.preempt_one_in = preempt;
         self.starves_threads = starve;
     }
@@ -282,7 +262,6 @@ impl Schedule {
 
         self.update_thread(slot, |thread| *thread = Thread { tid, stack, ..Thread::ready(process) });
         self.thread_cpu_ns[slot as usize] = 0;
-        self.idle_spins[slot as usize] = 0;
         self.counter.reuse_slot(slot);
         self.threads_used = self.threads_used.max(slot + 1);
         Some(slot)

@@ -61,7 +61,6 @@ struct Access {
 /// The log of memory accesses at stall points, the instructions before which a thread can stall. Later runs use it to
 /// skip the points that accessed only private memory. When zeroed, the log is empty, and the run records nothing.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Sharing {
     /// Whether this run records the memory accesses at stall points.
     pub is_recording: bool,

@@ -342,7 +342,7 @@ mod tests {
 
     /// Returns a schedule with one process, whose only thread sleeps forever.
     fn with_sleeping_thread() -> Box<Schedule> {
-        let mut schedule = Box::new(Schedule::new(1, 0, false));
+        let mut schedule = Box::new(Schedule::EMPTY);
         schedule.add_thread(0);
         schedule.processes[0].is_alive = true;
         schedule.wait(Thread::ready(0).wait, NEVER);

@@ -1,4 +1,4 @@
-//! The sources of variation in a cluster's run, and their seeds.
+//! The sources of variation in a run, and their seeds.
 //!
 //! Each random choice derives from the seed of one source, and from the stable name of the thing that it concerns. An
 //! experiment can therefore reseed one source, and leave all others as they were.
@@ -7,7 +7,6 @@ use super::random::Random;
 
 /// A kind of choice that the simulation makes for the programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Source {
     /// Which thread runs next, and where threads are preempted, delayed and stalled.
     ThreadOrder,
@@ -44,13 +43,13 @@ impl Source {
 pub struct Seeds([u64; Source::ALL.len()]);
 
 impl Seeds {
+    /// The placeholder in a model that is not configured yet.
+    pub(super) const ZERO: Self = Self([0; _]);
+
     /// Derives the seeds of all sources from the seed of a run.
     ///
     /// The clock and the ports get the seed zero, so they vary only if they are reseeded. A system file promises the
     /// date at which the clocks start, and a random ephemeral port could take the fixed port of a server.
-    ///
-    /// The disks get the run's own seed, as in earlier kernel versions. A plan that moves to this version thus keeps
-    /// the mode of each power loss, such as losing everything.
     pub fn new(run_seed: u64) -> Self {
         let mut seeds = core::array::from_fn(|source| split(run_seed, source as u64));
         seeds[Source::Clock as usize] = 0;

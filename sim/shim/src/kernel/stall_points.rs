@@ -25,7 +25,6 @@ const INTERPRETER_EXTRA_HALVINGS: u32 = 3;
 /// The kind of instruction at a stall point.
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Kind {
     /// An instruction that reads memory outside the stack.
     #[default]
@@ -46,7 +45,6 @@ pub enum Kind {
 /// An instruction before which a thread can be made to stall.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct StallPoint {
     /// The file offset of the instruction.
     pub offset: u32,
@@ -70,7 +68,6 @@ pub struct StallPoint {
 /// The memory operand of an instruction. Its address is `base + index * scale + displacement`.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Operand {
     /// The constant part of the address.
     pub displacement: i32,
@@ -85,7 +82,6 @@ pub struct Operand {
 /// A process's memory mapping of a file that contains stall points, the instructions before which a thread can stall.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Mapping {
     /// The start and end address of the mapping.
     pub addresses: [usize; 2],
@@ -100,7 +96,6 @@ pub struct Mapping {
 /// The code mappings of one process that contain stall points.
 #[repr(C)]
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Mappings {
     /// The mappings. Only the first `count` are valid.
     pub entries: [Mapping; MAPPINGS_MAX],
@@ -122,7 +117,6 @@ impl Mappings {
 
 /// The stall points of all executables and libraries that the harness has decoded. It is empty when zeroed.
 #[repr(C)]
-#[non_exhaustive]
 pub struct StallPointTable {
     /// The harness's response to the last process that asked for its stall points.
     pub response: Mappings,

@@ -101,7 +101,6 @@ const PROGRESS_ENTRIES_MAX: u32 = 128;
 /// Where a thread was in its execution when an entry of the stall journal was written.
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EntryKind {
     /// The thread was about to execute the instruction at a stall point.
     StallPoint = 0,
@@ -123,7 +122,6 @@ pub enum EntryKind {
 /// thread passed during a stall.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct JournalEntry {
     /// The simulated time at which the stall began, or at which the thread passed the point.
     pub at_ns: u64,
@@ -145,7 +143,6 @@ pub struct JournalEntry {
 
 /// The settings, current round, totals and journal of a run's stalls. When zeroed, no thread stalls.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Stalls {
     /// The upper bound on the length of a stall at a stall point. While this is zero, no new stall begins.
     pub longest_ns: u64,

@@ -11,9 +11,6 @@
 //!
 //! Things that would have the same name are numbered. For example, the second `sleep` of a script keeps its name if
 //! the script gains a `mkdir`.
-//!
-//! Until the harness calls [`Kernel::separate_streams`], the methods here fall back to the shared streams, which
-//! storage libraries and old kernel versions use.
 
 use super::{
     Kernel,
@@ -33,8 +30,7 @@ const PROBES_MAX: usize = 32;
 /// The random streams of all machines, processes and threads.
 #[repr(C)]
 pub(super) struct Streams {
-    /// The seeds, or `None` if the run has shared streams.
-    pub seeds: Option<Seeds>,
+    pub seeds: Seeds,
     /// For each machine, the stream that chooses among its ready processes.
     pub machine_orders: [Random; HOSTS],
     pub processes: [ProcessStreams; PROCESSES],
@@ -74,11 +70,11 @@ enum Child {
 }
 
 impl Streams {
-    /// The state of a run with shared streams.
+    /// The state before any stream has started.
     pub const UNUSED: Self = {
         let unused = Random::new(0);
         Self {
-            seeds: None,
+            seeds: Seeds::ZERO,
             machine_orders: [unused; HOSTS],
             processes: [ProcessStreams { executable_name: 0, order: unused, syncs: unused }; PROCESSES],
             threads: [ThreadStreams { name: 0, children: [0; 2], order: unused, bytes: unused }; THREADS],
@@ -87,37 +83,29 @@ impl Streams {
 }
 
 impl Kernel {
-    /// Gives each machine, process and thread its own random streams. Call this before any of them exists.
-    pub fn separate_streams(&mut self, seeds: Seeds) {
+    /// Replaces the seeds of a model that has not run yet, and in which nothing has a name.
+    pub fn set_seeds(&mut self, seeds: Seeds) {
         // Delays and stalls derive their choices from this setting.
         self.settings.seed = seeds.get(Source::ThreadOrder);
-        self.schedule.configure(self.settings.seed, self.settings.preempt, self.settings.starve);
-        self.schedule.streams.seeds = Some(seeds);
+        self.schedule.configure(seeds, self.settings.preempt, self.settings.starve);
     }
 
-    /// Returns the seed of a source. With shared streams, that is the seed of the run.
+    /// Returns the seed of a source.
     pub fn seed(&self, source: Source) -> u64 {
-        self.schedule.seeds().map_or(self.settings.seed, |seeds| seeds.get(source))
+        self.schedule.streams.seeds.get(source)
     }
 
     /// Returns the stream from which the running thread gets its random bytes.
     pub(crate) fn random_bytes(&mut self) -> &mut Random {
         let Schedule { streams, holder, .. } = &mut self.schedule;
-        if streams.seeds.is_some() { &mut streams.threads[*holder as usize].bytes } else { &mut self.random }
+        &mut streams.threads[*holder as usize].bytes
     }
 }
 
 impl Schedule {
-    /// Returns the seeds of all sources, or `None` if the run has shared streams.
-    pub fn seeds(&self) -> Option<Seeds> {
-        self.streams.seeds
-    }
-
     /// Starts the stream of the machine `host`, which has this hashed name.
     pub fn name_machine(&mut self, host: u32, name: u64) {
-        if let Some(seeds) = self.seeds() {
-            self.streams.machine_orders[host as usize] = seeds.stream(Source::ThreadOrder, name);
-        }
+        self.streams.machine_orders[host as usize] = self.streams.seeds.stream(Source::ThreadOrder, name);
     }
 
     /// Names a process that starts an executable, and restarts its streams. `slot` is its only thread.
@@ -145,7 +133,7 @@ impl Schedule {
     }
 
     fn start_thread_streams(&mut self, slot: u32, name: u64) {
-        let Some(seeds) = self.seeds() else { return };
+        let seeds = self.streams.seeds;
         let order = seeds.stream(Source::ThreadOrder, name);
         let bytes = seeds.stream(Source::RandomBytes, name);
         self.streams.threads[slot as usize] = ThreadStreams { name, children: [0; 2], order, bytes };
@@ -153,7 +141,7 @@ impl Schedule {
 
     /// Starts the streams of the process whose only thread is in `slot`, and already has its name.
     fn start_process_streams(&mut self, slot: u32, executable_name: u64) {
-        let Some(seeds) = self.seeds() else { return };
+        let seeds = self.streams.seeds;
         let name = split_by_text(self.streams.threads[slot as usize].name, b"process");
         let order = seeds.stream(Source::ThreadOrder, name);
         let syncs = seeds.stream(Source::Disk, name);
@@ -162,48 +150,55 @@ impl Schedule {
     }
 
     /// Returns a number that identifies the running thread when a choice is derived from a seed. It comes from the
-    /// thread's stable name. With shared streams, it is the thread ID.
+    /// thread's stable name.
     pub(crate) fn thread_key(&self) -> u32 {
         let slot = self.holder as usize;
-        if self.streams.seeds.is_some() { self.streams.threads[slot].name as u32 } else { self.threads[slot].tid }
+        self.streams.threads[slot].name as u32
     }
 
     /// Returns the stream for the scheduler's choices about the running thread.
     pub(super) fn order_stream(&mut self) -> &mut Random {
-        if self.streams.seeds.is_some() && self.holder != HARNESS {
-            &mut self.streams.threads[self.holder as usize].order
-        } else {
-            &mut self.random
-        }
+        if self.holder != HARNESS { &mut self.streams.threads[self.holder as usize].order } else { &mut self.random }
     }
 
-    /// Returns the stream for the durations of the running process's syncs, or `None` if the run has shared streams.
-    pub(super) fn sync_stream(&mut self) -> Option<&mut Random> {
-        self.streams.seeds?;
-        Some(&mut self.streams.processes[self.process() as usize].syncs)
+    /// Returns the stream for the durations of the running process's syncs.
+    pub(super) fn sync_stream(&mut self) -> &mut Random {
+        &mut self.streams.processes[self.process() as usize].syncs
     }
 }
 
 /// Counts how often each name was given, to number the processes that would have the same name. It is empty when
 /// zeroed.
 #[repr(C)]
-pub struct NameCounts([NameCount; NAME_BUCKETS]);
+pub struct NameCounts {
+    is_used: bool,
+    buckets: [NameCount; NAME_BUCKETS],
+}
 
 #[repr(C)]
+#[derive(Clone, Copy)]
 struct NameCount {
     name: u64,
     count: u64,
 }
 
 impl NameCounts {
+    /// Forgets all names, for a new boot.
+    pub fn clear(&mut self) {
+        if core::mem::take(&mut self.is_used) {
+            self.buckets.fill(NameCount { name: 0, count: 0 });
+        }
+    }
+
     /// Returns a name that derives from `name`, and from the number of earlier calls with that name.
     ///
     /// If the table is crowded, two names share a count. The results are then less stable, but still unique.
     pub fn numbered(&mut self, name: u64) -> u64 {
+        self.is_used = true;
         let first = name as usize % NAME_BUCKETS;
         let mut buckets = (first..first + PROBES_MAX).map(|bucket| bucket % NAME_BUCKETS);
-        let bucket = buckets.find(|bucket| self.0[*bucket].count == 0 || self.0[*bucket].name == name);
-        let entry = &mut self.0[bucket.unwrap_or(first)];
+        let bucket = buckets.find(|bucket| self.buckets[*bucket].count == 0 || self.buckets[*bucket].name == name);
+        let entry = &mut self.buckets[bucket.unwrap_or(first)];
         if entry.count == 0 {
             entry.name = name;
         }

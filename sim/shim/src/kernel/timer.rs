@@ -6,15 +6,11 @@
 use super::{
     schedule::{NEVER, Schedule, THREADS},
     signal::{FREE, Notice, bit},
-    version::Fix,
 };
-use crate::abi::{SI_KERNEL, SI_TIMER, SIGALRM};
+use crate::abi::{SI_KERNEL, SI_TIMER};
 
 /// The maximum number of live timers on all machines.
 pub const ALARMS: usize = THREADS;
-
-/// `SIGALRM`, the signal that `alarm` and `setitimer` send.
-pub const ALARM: u32 = SIGALRM;
 
 /// The API through which a timer was created.
 #[repr(u32)]
@@ -139,7 +135,7 @@ impl Schedule {
     /// Handles a timer that is due: counts its expirations, and re-arms it if it is periodic. Then sends its signal
     /// once or, for a timerfd, wakes the threads that may be waiting for it.
     fn fire_timer(&mut self, slot: usize) {
-        let is_overrun = self.has_fix(Fix::TimerDetails) && self.has_pending_signal(slot);
+        let is_overrun = self.has_pending_signal(slot);
         let alarm = &mut self.alarms[slot];
         let late_ns = self.now_ns - alarm.at_ns;
         let expirations = 1 + late_ns.checked_div(alarm.every_ns).unwrap_or(0);
@@ -164,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_periodic_timer_counts_every_elapsed_interval() {
-        let mut schedule = Box::new(Schedule::new(1, 0, false));
+        let mut schedule = Box::new(Schedule::EMPTY);
         schedule.add_thread(0);
         schedule.processes[0].is_alive = true;
         schedule.now_ns = 100;

@@ -49,7 +49,7 @@ impl Trace {
     }
 
     /// Adds a call to the hash and the count. Returns the index at which the caller should store the entry in
-    /// [`Shared::calls`](super::Shared::calls). After [`ENTRIES`] calls, the index is out of bounds, and the entry is
+    /// [`Layout::calls`](super::Layout::calls). After [`ENTRIES`] calls, the index is out of bounds, and the entry is
     /// not stored.
     pub fn add(&mut self, entry: Entry) -> usize {
         let packed = u64::from(entry.call) << 48 | u64::from(entry.thread) << 32 | u64::from(entry.digest);

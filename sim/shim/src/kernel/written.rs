@@ -33,7 +33,6 @@ pub enum Destination {
 
 /// The writes of one executable on one machine to one destination.
 #[repr(C)]
-#[non_exhaustive]
 pub struct Part {
     /// The hash of the machine, the executable and the destination, by which the table finds this part.
     key: u64,

@@ -18,7 +18,7 @@ use harness::{
 
 use crate::{
     run::used::RunNotes,
-    spec::{Installed, kernel, knobs},
+    spec::{Installed, knobs},
 };
 
 /// How many values of a source an experiment tries.
@@ -62,7 +62,8 @@ pub fn accepted_timing_assumptions(
     result: &RunResult,
     run: &dyn Fn(&TestPlan) -> RunResult,
 ) -> Vec<String> {
-    if !kernel::follows_cases(plan) || plan.setup.known.iter().all(|entry| entry.text() != TIMING_ASSUMPTIONS) {
+    if plan.setup.standalone_test().is_none() || plan.setup.known.iter().all(|entry| entry.text() != TIMING_ASSUMPTIONS)
+    {
         return Vec::new();
     }
     let reruns = Reruns::new(plan, result, run);

@@ -62,9 +62,6 @@ pub enum NoEffect {
     /// A `hold` step suspends the thread that caused its awaited event, but there was no such thread.
     #[error("no thread of a machine had just changed a file, used the network, printed or entered a function")]
     NoThreadToHold,
-    /// An admin task was meant to run while a thread was suspended, but the thread had already resumed.
-    #[error("the table began after the hold")]
-    HoldAlreadyOver,
     /// The step makes a system call fail, but the plan does not make it wait for one.
     #[error("it waits for no call; give it an `on` with the fact `calls`")]
     NotWaitingForCall,

@@ -4,27 +4,21 @@
 //! error. The server may report that error and give up, but it must not crash by accident while handling it.
 
 use harness::{event::Text, plan::Nanos};
-use machine::{
-    cluster::{CallAttempt, HostId},
-    kernel::version::Fix,
-};
+use machine::cluster::{CallAttempt, HostId};
 
 use super::programs::{Owner, Programs};
 use crate::{
     facts::Fact,
     log_tail::CrashReport,
     run::core::{Core, NoEffect, Phase},
-    spec::{
-        calls::{self, CALLS_FACT},
-        kernel,
-    },
+    spec::calls::{self, CALLS_FACT},
 };
 
 /// For this long after a step made a system call fail, a log line with a matching error is attributed to that failure.
 pub const ERROR_REPORT_WINDOW: Nanos = Nanos::secs(30);
 
 /// Lower-case phrases with which programs log the errors that steps inject into system calls, such as `ENOSPC`.
-const INJECTED_ERROR_PHRASES: [&str; 23] = [
+const INJECTED_ERROR_PHRASES: [&str; 31] = [
     "no space",
     "enospc",
     "disk is full",
@@ -48,14 +42,6 @@ const INJECTED_ERROR_PHRASES: [&str; 23] = [
     "enomem",
     "cannot assign requested address",
     "eaddrnotavail",
-];
-
-/// Lower-case phrases with which programs log the errors that disk faults cause.
-const DISK_ERROR_PHRASES: [&str; 3] = ["no space left", "input/output error", "i/o error"];
-
-/// Further phrases for injected errors, from musl, resolvers and the JVM. An excuse changes the rest of a run, so they
-/// count only with [`Fix::RealisticFailures`].
-const NEWER_ERROR_PHRASES: [&str; 8] = [
     "address not available",
     "temporary failure in name resolution",
     "name or service not known",
@@ -65,6 +51,9 @@ const NEWER_ERROR_PHRASES: [&str; 8] = [
     "insufficient memory",
     "short write",
 ];
+
+/// Lower-case phrases with which programs log the errors that disk faults cause.
+const DISK_ERROR_PHRASES: [&str; 3] = ["no space left", "input/output error", "i/o error"];
 
 /// Lower-case phrases of the exceptions that libraries raise for an injected error without naming it.
 const TRANSLATED_ERROR_PHRASES: [&str; 6] = [
@@ -199,9 +188,7 @@ pub fn names_injected_error(core: &mut Core<'_>, node: usize, line: &str) -> boo
         return false;
     }
     let line = line.to_lowercase();
-    let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| line.contains(phrase));
-    let has_newer_phrases = kernel::version(&core.plan.knobs) >= Fix::RealisticFailures.version();
-    contains_any(&INJECTED_ERROR_PHRASES) || (has_newer_phrases && contains_any(&NEWER_ERROR_PHRASES))
+    INJECTED_ERROR_PHRASES.iter().any(|phrase| line.contains(phrase))
 }
 
 /// Whether a line of a node's log names a disk error, soon after a disk fault made one of the node's calls fail.
@@ -216,7 +203,7 @@ pub fn is_injected_exception(report: &CrashReport) -> bool {
     // Only the type shows a failed assertion, because the message may contain any file name.
     let exception_type = report.error().split(": ").next().unwrap_or_default();
     let text = report.errors_and_causes().to_lowercase();
-    let mut phrases = INJECTED_ERROR_PHRASES.iter().chain(&NEWER_ERROR_PHRASES).chain(&TRANSLATED_ERROR_PHRASES);
+    let mut phrases = INJECTED_ERROR_PHRASES.iter().chain(&TRANSLATED_ERROR_PHRASES);
     phrases.any(|phrase| text.contains(phrase)) && !reports_unintended_crash(exception_type)
 }
 

@@ -171,9 +171,7 @@ impl Containers {
         if let Some(image) = image {
             image.merge_environment(&mut program.environment, host < core.system.nodes.len());
         }
-        if crate::spec::kernel::skips_leak_checks(&core.plan.knobs) {
-            super::sanitizers::turn_off_leak_check(&mut program.environment);
-        }
+        super::sanitizers::turn_off_leak_check(&mut program.environment);
         let Some(image) = image else { return Ok(program) };
 
         let mut root = image.root.clone();

@@ -18,7 +18,7 @@ use machine::cluster::HostId;
 use super::throttle::{self, Throttle};
 use crate::{
     run::core::{Core, Phase, Task},
-    spec::{kernel, knobs},
+    spec::knobs,
 };
 
 /// A thread that a `hold` step suspends for at least this long can trip a watchdog in its program. The watchdog may
@@ -324,7 +324,7 @@ impl Faults {
     }
 }
 
-/// Holds, which suspend a single thread. A plan for an older version of the simulated kernel cannot end them early.
+/// Holds, which suspend a single thread.
 impl Faults {
     /// Returns the thread suspensions that are active, each with the position of its `hold` step.
     fn active_holds(&self) -> impl Iterator<Item = (usize, Hold)> {
@@ -339,17 +339,13 @@ impl Faults {
         self.past_holds.iter().filter(|(_, hold)| hold.was_alone).map(|(position, _)| *position)
     }
 
-    /// Returns the positions of the `hold` steps that currently suspend a thread on `node`. The result is empty if the
-    /// plan's version of the simulated kernel cannot resume a thread early.
-    pub fn healable_holds(&self, core: &Core<'_>, node: usize) -> Vec<usize> {
-        if !kernel::has_long_holds(&core.plan.knobs) {
-            return Vec::new();
-        }
+    /// Returns the positions of the `hold` steps that currently suspend a thread on `node`.
+    pub fn healable_holds(&self, node: usize) -> Vec<usize> {
         self.active_holds().filter(|(_, hold)| hold.node == node).map(|(position, _)| position).collect()
     }
 
-    /// Ends each thread suspension whose server has exited or restarted since it began, if the plan's version of the
-    /// simulated kernel can resume a thread early. `is_running` says whether a node's server is running.
+    /// Ends each thread suspension whose server has exited or restarted since it began. `is_running` says
+    /// whether a node's server is running.
     pub fn end_stale_holds(&mut self, core: &mut Core<'_>, is_running: impl Fn(usize) -> bool) {
         if self.active.is_empty() {
             return;
@@ -357,9 +353,6 @@ impl Faults {
         let is_stale = |hold: &Hold| !is_running(hold.node) || core.start_count(hold.node) != hold.start_count;
         let stale: Vec<usize> =
             self.active_holds().filter(|(_, hold)| is_stale(hold)).map(|(position, _)| position).collect();
-        if stale.is_empty() || !kernel::has_long_holds(&core.plan.knobs) {
-            return;
-        }
         for position in stale {
             core.cancel_tasks(|task| task == Task::EndFault(position));
             self.end(core, position);
@@ -369,9 +362,6 @@ impl Faults {
     /// Finds a thread suspension that could have made a watchdog in the node's server fire just now: one that was long
     /// enough, and is active or ended recently. Returns the position of its `hold` step, and its simulated time span.
     pub fn recent_long_hold(&self, core: &mut Core<'_>, node: usize) -> Option<(usize, Range<u64>)> {
-        if !kernel::has_long_holds(&core.plan.knobs) {
-            return None;
-        }
         let now_ns = core.now_ns();
         let is_long = |hold: &Hold| hold.until_ns.min(now_ns) - hold.began_ns >= WATCHDOG_THRESHOLD.0;
         let is_recent =

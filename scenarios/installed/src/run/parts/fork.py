@@ -8,6 +8,7 @@ from __future__ import annotations
 import _ast
 import _signal
 import atexit
+import encodings.idna
 import gc
 import json
 import os

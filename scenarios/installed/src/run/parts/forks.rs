@@ -18,7 +18,7 @@ use machine::{
 
 use crate::{
     run::core::{Core, Stop, fail},
-    spec::{kernel, knobs},
+    spec::knobs,
 };
 
 /// The directory that contains `fork.py`, and one file of requests for each fork server.
@@ -73,7 +73,7 @@ impl ForkServers {
 
         let server = core.cluster.expect_fork(host as HostId);
         let path = format!("{FORKS_DIR}/{server}");
-        let requests = create_server_files(&path, &server_script(core)).or_else(fail_to_write)?;
+        let requests = create_server_files(&path).or_else(fail_to_write)?;
         self.0.insert((host, python.clone()), ForkServer { program: server, requests });
         program.arguments[1] =
             format!("cd {HERE}; {python} {FORKS_DIR}/fork.py {server} {path} {}", arguments.join(" "));
@@ -81,21 +81,10 @@ impl ForkServers {
     }
 }
 
-/// Returns the text of `fork.py` for the plan's kernel version. Traces depend on its length, so saved plans need the
-/// file unchanged.
-fn server_script(core: &Core<'_>) -> String {
-    let script = include_str!("fork.py");
-    if !kernel::preloads_hostname_codec(&core.plan.knobs) {
-        return script.to_owned();
-    }
-    // Each script would otherwise import the codec for its first connection.
-    script.replacen("import gc\n", "import encodings.idna\nimport gc\n", 1)
-}
-
 /// Writes `fork.py`, and creates the empty file from which a new fork server reads its requests.
-fn create_server_files(requests_path: &str, script: &str) -> io::Result<File> {
+fn create_server_files(requests_path: &str) -> io::Result<File> {
     fs::create_dir_all(FORKS_DIR)?;
-    fs::write(format!("{FORKS_DIR}/fork.py"), script)?;
+    fs::write(format!("{FORKS_DIR}/fork.py"), include_str!("fork.py"))?;
     File::create(requests_path)
 }
 

@@ -32,7 +32,7 @@ use crate::{
     log_tail::{self, CrashReport, CrashReportParser, LogTail, ThreadFailure, ThreadFailureParser, display_line},
     run::core::{BACKGROUND_POLL_INTERVAL, Core, Phase, Stop, fail},
     runners::clean_output_line,
-    spec::{kernel, terms::Notice},
+    spec::terms::Notice,
 };
 
 /// The message for `EROFS` without its first letter, which only some programming languages capitalise. The run searches
@@ -95,12 +95,6 @@ impl<E: FrozenText> FrozenText for WithLogTail<E> {
     }
 }
 
-/// Returns the last clause of a fingerprint, with the message that log `lines` have in quotes. It comes last so that
-/// `known` entries without it still match, and it is empty for older plans, which keep their fingerprints.
-pub fn message_clause(core: &Core<'_>, lines: &str) -> String {
-    if kernel::keeps_quoted_messages(&core.plan.knobs) { log_tail::message_clause(lines) } else { String::new() }
-}
-
 /// Incoming lines.
 impl Logs {
     /// Adds a line to a machine's log and records it as an event, or as an alarm if it contains one of the system
@@ -156,7 +150,7 @@ impl Logs {
             }
             let excerpt = &line[line.floor_char_boundary(offset.saturating_sub(ALARM_CONTEXT_BYTES))..];
             let site = format!("{}: {}", core.machine_kind(host), log_tail::cause_with_files(line));
-            let site = site + &message_clause(core, line);
+            let site = site + &log_tail::message_clause(line);
             core.record_fact(
                 host,
                 Fact::Alarm { text: Text::from(&alarm[..]), line: Text::from(display_line(excerpt)), site },

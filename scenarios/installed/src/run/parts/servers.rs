@@ -382,7 +382,7 @@ impl Servers {
         (model, draw): (DiskModel, u64),
     ) -> Result<(usize, usize), Stop> {
         self.by_node[node].is_off = true;
-        Ok(core.cluster.lose_power_with(node as HostId, model, draw)?)
+        Ok(core.cluster.lose_power(node as HostId, model, draw)?)
     }
 
     /// Takes a node and its data out of the system: kills its server, switches it off, and records it as lost.

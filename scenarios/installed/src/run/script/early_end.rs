@@ -8,7 +8,7 @@ use harness::plan::Nanos;
 use crate::{
     facts::excuse::ExcuseReason,
     run::{core::Task, world::World},
-    spec::{kernel, knobs},
+    spec::knobs,
 };
 
 /// The time between two checks of whether the plan has anything left to do. If it has not, the fault phase can end
@@ -36,7 +36,6 @@ pub fn has_only_planned_operations(world: &World<'_>) -> bool {
 pub fn steps_outlast_clients(world: &World<'_>) -> bool {
     let plan = world.plan();
     plan.knobs.get(knobs::OVERTIME) > Nanos::ZERO
-        && kernel::states_have_overtime(&plan.knobs)
         && !world.clients_take_orders()
         && world.statuses().all(|status| status.unpausable_programs.is_none())
         && plan.steps.iter().any(|step| step.action.step_kind().is_state_step())

@@ -3,7 +3,7 @@
 //! The simulator aborts a run in which a thread computes for too long without a system call. If the loop may be waiting
 //! for something, such as the end of a fault, the run has no verdict.
 
-use harness::{event::Text, plan::Nanos, run::Failure};
+use harness::{event::Text, run::Failure};
 
 use crate::{
     facts::{Fact, frozen},
@@ -14,10 +14,6 @@ use crate::{
         world::World,
     },
 };
-
-/// Without the jump counter, a busy loop counts as endless once the other threads have run for this much simulated time
-/// without ending it.
-pub const ENDLESS_AFTER: Nanos = Nanos::secs(10);
 
 /// Extends a run with servers for as long as a thread stays in one long computation. That either ends, or the simulator
 /// aborts the run. Otherwise an endless loop would pass whenever it begins late in the run.
@@ -44,7 +40,7 @@ pub fn report(world: &mut World<'_>, failure: Failure) -> Result<(), Failure> {
 
     let may_await_end_of_fault = world.faults().any_active();
     let is_starting = world.phase() == Phase::Start;
-    if !busy_loop.is_endless || may_await_end_of_fault || is_starting || world.recorder().has_violation() {
+    if may_await_end_of_fault || is_starting || world.recorder().has_violation() {
         return Err(failure);
     }
 

@@ -24,7 +24,7 @@ use crate::{
         },
     },
     spec::{
-        kernel, knobs,
+        knobs,
         operator::{Admin, Command, ProcedureAction},
         steps::{Action, Target},
     },
@@ -150,8 +150,7 @@ fn execute_admin_step(
 /// a machine fails at any time.
 fn must_wait_for_commands(world: &World<'_>, table: &Admin) -> bool {
     let tables = &world.system().operator.admins;
-    let is_failure = kernel::loses_machines_during_commands(&world.plan().knobs) && begins_with_failure(tables, table);
-    let may_overlap = !table.is_exclusive && (table.is_command || is_failure);
+    let may_overlap = !table.is_exclusive && (table.is_command || begins_with_failure(tables, table));
     !may_overlap || world.operator().running_tables().any(|running| tables[running].is_exclusive)
 }
 
@@ -236,14 +235,13 @@ pub fn retry_failed_commands(world: &mut World<'_>, disks: &PreparedDisks) -> Re
     }
     let has_failures = !failed.is_empty();
     let tables = &world.system().operator.admins;
-    let compares = is_at_rest && kernel::compares_before_retries(&world.plan().knobs);
     // The other commands may have left a difference behind, which their retries remove.
     failed.sort_by_key(|invocation| tables[invocation.admin].is_atomic);
     for invocation in failed {
         let table = &tables[invocation.admin];
         let has_left = invocation.is_for_member && world.machines().is_absent(invocation.node);
         if !has_left && check_preconditions(world.core(), table, invocation.node).is_ok() {
-            if compares {
+            if is_at_rest {
                 invariants::compare_before_retry(world, table)?;
             }
             procedures::execute(world, disks, invocation)?;

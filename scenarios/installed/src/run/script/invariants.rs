@@ -15,7 +15,6 @@ use crate::{
         world::World,
     },
     spec::{
-        kernel,
         operator::{Admin, Invariant, Property},
         terms::CoverageGap,
     },
@@ -36,7 +35,7 @@ pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
     let mut invariants = world.system().operator.invariants.iter();
     while let Some(invariant) = invariants.next() {
         let checked = check_with_retries(world, invariant);
-        if kernel::checks_all_invariants(&world.plan().knobs) && world.recorder().look_past_violation(INVARIANTS) {
+        if world.recorder().look_past_violation(INVARIANTS) {
             // A known failure of this invariant must not hide the others. The violation stands if they cannot be run.
             for invariant in invariants {
                 if !matches!(check_with_retries(world, invariant), Ok(()) | Err(Stop::Violated)) {

@@ -8,7 +8,7 @@ use crate::{
     log_tail::{file_clause, fingerprint_clauses, stable_cause},
     run::{
         core::Stop,
-        parts::{disks::PreparedDisks, logs::message_clause, missing_files},
+        parts::{disks::PreparedDisks, missing_files},
         world::{World, workload::Stage},
     },
     spec::terms::CoverageGap,
@@ -103,7 +103,7 @@ pub fn report_no_recovery<T>(
     // others.
     let site_details = match world.logs().last_error_line(node) {
         Some(log_tail) if !world.servers().is_running(node) => {
-            fingerprint_clauses(&log_tail) + &message_clause(world.core(), &log_tail)
+            fingerprint_clauses(&log_tail) + &crate::log_tail::message_clause(&log_tail)
         }
         _ => file_clause(&frozen.reason),
     };

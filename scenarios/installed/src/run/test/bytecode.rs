@@ -12,7 +12,7 @@ use machine::Bytecode;
 use super::sharing::{RecordingError, record_once};
 use crate::{
     run::{Job, Purpose, RunError, script, workloads},
-    spec::{Installed, SystemFile, kernel, knobs, test},
+    spec::{Installed, SystemFile, knobs, test},
 };
 
 /// Returns the compiled modules with which a run of `plan` starts. After an error, that run must end without a verdict,
@@ -22,7 +22,7 @@ pub(in crate::run) fn for_plan(
     as_ordinary_user: bool,
     limit: Option<Duration>,
 ) -> Result<Bytecode, RecordingError> {
-    if !kernel::follows_cases(plan) || !plan.setup.shell().is_some_and(|shell| shell.compiles_python_once) {
+    if plan.setup.standalone_test().is_none() || !plan.setup.shell().is_some_and(|shell| shell.compiles_python_once) {
         return Ok(Bytecode::default());
     }
     let directory = &plan.setup.directory;

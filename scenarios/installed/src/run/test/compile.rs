@@ -42,7 +42,7 @@ use crate::{
     },
     runners::{BuildTool, Runner, Selector, TestCommands, TestPart},
     spec::{
-        Installed, SystemFile, kernel, knobs, project_files,
+        Installed, SystemFile, knobs, project_files,
         test::{self, EnvironmentMode, PROJECT, Test},
     },
 };
@@ -79,10 +79,8 @@ pub fn commands(system: &SystemFile, test: &Test) -> Result<TestCommands, Compil
 
 /// Returns the commands that run the cases of `test` that a plan selects, in the plan's order.
 pub fn commands_for_plan(plan: &Plan<Installed>, test: &Test) -> Result<TestCommands, CompileError> {
-    let test = Test { has_recursive_results: kernel::has_recursive_results(&plan.knobs), ..test.clone() };
-    let mut commands = commands(&plan.setup, &test)?;
-    commands.guesses_nesting = !kernel::has_reported_nesting(&plan.knobs);
-    if let Some(selector) = Selector::for_test(&test) {
+    let mut commands = commands(&plan.setup, test)?;
+    if let Some(selector) = Selector::for_test(test) {
         selector.apply(&mut commands, &test.rerun.cases, plan.knobs.get(knobs::SHUFFLE_SEED));
         if test::has_own_shuffle(plan) {
             selector.verify_shuffle(&mut commands);

@@ -8,12 +8,12 @@ use machine::Survey;
 use super::compile::invocation_id;
 use crate::{
     run::cache,
-    spec::{Installed, kernel, project_files},
+    spec::{Installed, project_files},
 };
 
 /// Finds the directories of the project that runs of `plan` mount without looking into them.
 pub(in crate::run) fn for_plan(plan: &Plan<Installed>) -> Survey {
-    if !kernel::follows_cases(plan) || plan.setup.shell().is_none() {
+    if plan.setup.standalone_test().is_none() || plan.setup.shell().is_none() {
         return Survey::default();
     }
     // The run itself reports a missing project.

@@ -7,13 +7,11 @@
 //! |---|---|
 //! | `environment` | sets up the test's copy of the project, its user and its environment variables |
 //! | `state` | collects the test's output and results, and turns them into failures |
-//! | `released` | guesses the failures from the output, for tables that were written for release 0.5.0 or earlier |
 //! | `stacks` | collects the thread stacks of a test that hangs |
 //! | `compile_error` | describes why a test does not compile |
 
 pub mod compile_error;
 pub mod environment;
-mod released;
 mod stacks;
 pub mod state;
 
@@ -44,7 +42,7 @@ use crate::{
     spec::{
         Installed, ParsedSystem, SystemFile,
         declared::Declared,
-        kernel, knobs,
+        knobs,
         obligations::{Obligation, ObligationKind},
         terms::{CoverageGap, ExcuseTerm, UnmetReason},
         test::has_own_shuffle,
@@ -102,16 +100,10 @@ impl Workload for TestWorkload {
         Ok(())
     }
 
-    fn configure_cluster(&self, system: &SystemFile, cluster: &mut Cluster) {
-        // With this fix of the simulated kernel, `epoll_ctl` wakes waiting threads. Tests always get it, whichever
-        // kernel version their plan asks for.
-        cluster.wake_at_epoll_ctl();
+    fn configure_cluster(&self, _system: &SystemFile, cluster: &mut Cluster) {
         // Otherwise a connection reset may overtake the last bytes. That is acceptable among faults, but it would make
         // a correct test look flaky.
         cluster.wire.order_resets();
-        if !system.has_servers() {
-            cluster.preempt_goroutines();
-        }
     }
 
     fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
@@ -132,7 +124,7 @@ impl Workload for TestWorkload {
         let (test_run, context) = world.state_with_context::<TestRun>();
         test_run.follow_processes(context.core);
         let log_lines = test_run.handle_line(printed.program, printed.line, printed.at_ns);
-        if test_run.take_case_boundary() && kernel::follows_all_cases(context.core.plan) {
+        if test_run.take_case_boundary() && context.core.system.standalone_test().is_some() {
             context.core.cluster.add_case_boundary(printed.at_ns);
         }
         for line in &log_lines {
@@ -300,8 +292,8 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
     // Do not extend the deadline for a `[test]` table that guesses its results from the output. Saved plans with such a
     // table must still end at their recorded time.
     let mut may_extend_deadline = world.state::<TestRun>().uses_runner_results() && !world.system().has_servers();
-    let mut delays_end_ns =
-        Some(world.plan().knobs.get(knobs::DELAYS_END).0).filter(|ns| *ns > 0 && kernel::follows_cases(world.plan()));
+    let mut delays_end_ns = Some(world.plan().knobs.get(knobs::DELAYS_END).0)
+        .filter(|ns| *ns > 0 && world.system().standalone_test().is_some());
 
     loop {
         running.retain(|program| !world.programs().has_exited(*program));
@@ -336,7 +328,7 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
         }
         let until_ns = *deadline_ns.get_or_insert_with(|| world.deadline_after(timeout));
         let mut until_ns = until_ns.min(delays_end_ns.unwrap_or(u64::MAX));
-        if kernel::follows_all_cases(world.plan()) {
+        if world.system().standalone_test().is_some() {
             // A script may start a runner that prints nothing for long.
             until_ns = until_ns.min(world.deadline_after(Nanos(timeout.0.div_ceil(PROCESS_CHECKS_PER_TIMEOUT))));
         }

@@ -30,7 +30,6 @@ use crate::{
         },
     },
     spec::{
-        kernel,
         operator::{Command, DEFAULT_QUERY_INTERVAL},
         settings::Variables,
     },
@@ -234,9 +233,7 @@ impl World<'_> {
         node: usize,
     ) -> Result<Result<ProgramId, CommandError>, Stop> {
         let started = self.start_operator_command(command, node)?;
-        if let Ok(program) = started
-            && kernel::tests_admin_commands(&self.core.plan.knobs)
-        {
+        if let Ok(program) = started {
             if command.is_local {
                 self.programs.mark_tested_command(program);
             }

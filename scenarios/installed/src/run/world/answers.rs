@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::World;
-use crate::spec::kernel;
 
 /// The nodes that have answered, each with the epoch in which it was asked.
 #[derive(Default)]
@@ -31,8 +30,6 @@ impl Answers {
 
     /// Whether a retry may rely on the node's earlier answer.
     pub fn is_valid(&self, world: &World<'_>, node: usize) -> bool {
-        kernel::has_partial_retries(&world.plan().knobs)
-            && world.servers().is_up(node)
-            && self.0.get(&node) == Some(&Self::epoch(world))
+        world.servers().is_up(node) && self.0.get(&node) == Some(&Self::epoch(world))
     }
 }

@@ -146,7 +146,6 @@ fn record_file_operations(core: &mut Core<'_>) {
                 core.record_fact(node, Fact::FileWritten { path: path.into() });
                 continue;
             }
-            _ => continue,
         };
         core.record_simulator_event(node, event);
     }

@@ -87,9 +87,9 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         world.faults.note_fault(&mut world.core, action.kind());
         world.notify_workloads(Notification::Fault);
     }
-    // Steps that only wait, count or query would clutter the timeline.
+    // Steps that only wait or query would clutter the timeline.
     let is_timed_mark = kind == StepKind::Mark && !matches!(step.when, When::On(_));
-    if is_timed_mark || matches!(action, Action::Count { .. } | Action::Ask { .. } | Action::Await {}) {
+    if is_timed_mark || matches!(action, Action::Ask { .. } | Action::Await {}) {
         world.core.recorder.hide_step(position);
     }
     world.core.end_step(position, outcome);
@@ -189,7 +189,7 @@ fn heal_node(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     let World { core, faults, .. } = world;
     let mut positions: Vec<usize> =
         (0..core.plan.steps.len()).filter(|position| core.target_node(*position) == Some(node)).collect();
-    positions.extend(faults.healable_holds(core, node));
+    positions.extend(faults.healable_holds(node));
     for position in positions {
         core.cancel_tasks(|task| task == Task::EndFault(position));
         faults.end(core, position);
@@ -348,10 +348,7 @@ fn apply_action(
             let only_node = named_node.is_some().then_some(node);
             return Ok(world.sweep.save_snapshot(&mut world.core, &world.servers, *states, only_node));
         }
-        Action::Count { is_pair: true, .. } if follows_expired_hold(world, position) => {
-            return Ok(Err(NoEffect::HoldAlreadyOver));
-        }
-        Action::Mark {} | Action::Await {} | Action::Count { .. } => {}
+        Action::Mark {} | Action::Await {} => {}
         Action::Admin { .. }
         | Action::Check { .. }
         | Action::Work { .. }
@@ -475,15 +472,6 @@ fn hold_thread(world: &mut World<'_>, position: usize, node: usize, duration: Na
     let hold = Hold::new(&mut world.core, node, duration_ns);
     world.faults.begin(&mut world.core, position, ActiveFault::Hold(hold), duration);
     Ok(())
-}
-
-/// Whether the `count` step at `position` comes two steps after a `hold` step whose thread is not suspended at this
-/// time. The admin step between them then began too late to overlap with the suspension, so `count` must not report
-/// that combination as tested.
-fn follows_expired_hold(world: &World<'_>, position: usize) -> bool {
-    let Some(admin_step) = world.core.preceding_step(position) else { return false };
-    let Some(hold_step) = world.core.preceding_step(admin_step) else { return false };
-    world.core.plan.steps[hold_step].action.step_kind() == StepKind::Hold && !world.faults.is_active(hold_step)
 }
 
 /// Whether the plan step at `position` executes while the thread that caused an awaited event is still stopped there.

@@ -8,8 +8,6 @@
 //!   the number of machines. The `settings` module handles changes to all other keys.
 //! * No new excuse (an event that relaxes a checker) may have applied, if it could hide the failure.
 
-mod released;
-
 use std::path::Path;
 
 use harness::{
@@ -27,6 +25,7 @@ use crate::{
         TEST_CASES, TEST_PASSES, evidence::KEY_WORKLOAD, has_tag, ledger::LOST_REMOVAL, shards::LOST_COPY,
     },
     facts::LineChange,
+    migrate::fingerprints,
     run::used::RunNotes,
     spec::{
         Installed, SystemFile,
@@ -199,7 +198,9 @@ fn runs_admin_table(action: &Action, table: &str) -> bool {
 /// Whether a failure, such as a crash, belongs to the program on a machine of this `kind` (the name of a `[node.NAME]`
 /// table). Wrong data never counts, because any other machine may have caused it.
 fn is_failure_on_machine_kind(kind: &str, failure: &RecordedFailure) -> bool {
-    let Some(about) = &failure.about else { return released::names_machine_kind(kind, &failure.verdict.fingerprint) };
+    let Some(about) = &failure.about else {
+        return fingerprints::names_machine_kind(kind, &failure.verdict.fingerprint);
+    };
     has_tag(&failure.verdict.check, CheckerTag::OneMachine) && about.machine_kind.as_deref() == Some(kind)
 }
 
@@ -208,14 +209,14 @@ fn is_failure_on_machine_kind(kind: &str, failure: &RecordedFailure) -> bool {
 pub(super) fn may_come_from_ready_command(kind: &str, failure: &RecordedFailure) -> bool {
     match failure.about {
         Some(_) => is_failure_on_machine_kind(kind, failure),
-        None => released::mentions_name(kind, &failure.verdict.fingerprint),
+        None => fingerprints::mentions_name(kind, &failure.verdict.fingerprint),
     }
 }
 
 /// Whether a failure is about the thing with this `kind` and `name`, such as an `[admin.NAME]` task, an alarm or an
 /// invariant. A failure about a line of an invariant's output counts as being about that invariant.
 pub(super) fn is_failure_about(kind: SubjectKind, name: &str, failure: &RecordedFailure) -> bool {
-    let Some(about) = &failure.about else { return released::mentions_name(name, &failure.verdict.fingerprint) };
+    let Some(about) = &failure.about else { return fingerprints::mentions_name(name, &failure.verdict.fingerprint) };
     about.subject.as_ref().is_some_and(|subject| match &subject.invariant {
         Some(invariant) => kind == SubjectKind::Invariant && invariant == name,
         None => subject.kind == kind && subject.name == name,
@@ -227,7 +228,7 @@ pub(super) fn is_failure_about(kind: SubjectKind, name: &str, failure: &Recorded
 fn is_failure_about_lines(invariant: &str, line_kind: &str, failure: &RecordedFailure) -> bool {
     match &failure.about {
         Some(about) => about.subject == Some(FailureSubject::line(invariant, line_kind)),
-        None => released::names_lines(invariant, line_kind, &failure.verdict.fingerprint),
+        None => fingerprints::names_lines(invariant, line_kind, &failure.verdict.fingerprint),
     }
 }
 
@@ -235,7 +236,7 @@ fn is_failure_about_lines(invariant: &str, line_kind: &str, failure: &RecordedFa
 fn is_lost_replica(failure: &RecordedFailure) -> bool {
     match &failure.about {
         Some(about) => about.rule.as_deref() == Some(LOST_COPY),
-        None => released::names_lost_replica(&failure.verdict.fingerprint),
+        None => fingerprints::names_lost_replica(&failure.verdict.fingerprint),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::spec::{Installed, SystemFile, choices, flat, knobs, workloads};
 
 /// The system file keys whose values affect which plan a seed generates, or how much load its clients produce. Each is
 /// listed without its table, so `count` stands for both `client.count` and `node.NAME.count`.
-const PLAN_GENERATION_KEYS: [&str; 20] = [
+const PLAN_GENERATION_KEYS: [&str; 21] = [
     "time",
     "faults",
     "without",
@@ -26,7 +26,8 @@ const PLAN_GENERATION_KEYS: [&str; 20] = [
     "value-size",
     "spare",
     "keep-up",
-    "holds",
+    "stores",
+    "property",
     "damage",
     "machines",
     "generate",

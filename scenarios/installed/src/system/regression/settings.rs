@@ -68,9 +68,9 @@ impl ChangeContext<'_> {
             ["workload", operations::NAME, "generate" | "learn" | "files" | "avoid"] => true,
             // The `needs` module compares these by their meaning, or notices when they relax a checker.
             ["choices", _] | ["run", "time" | "disk" | "alarms" | "known"] | ["client", "linearizable"] => true,
-            ["test", "command" | "results"] | ["invariant", _, "holds" | "ignore"] | ["workload", _, "not-atomic"] => {
-                true
-            }
+            ["test", "command" | "results"]
+            | ["invariant", _, "property" | "ignore"]
+            | ["workload", _, "not-atomic"] => true,
             ["workload", _, name]
                 if plan_workload.is_some_and(|kind| workloads::guarantee_keys(kind).contains(&name)) =>
             {

@@ -24,8 +24,6 @@ const CHECK_STEPS_MIN: usize = 5;
 
 /// Returns variants of a failing plan with fewer rounds (groups of steps that end with a `check`). They keep the
 /// failing round alone, then the last 2, 4, 8 and more rounds up to it, and then all rounds up to it.
-///
-/// If the plan has `count` steps, which only serve statistics, a final candidate drops just those.
 pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let kinds = step_kinds(plan);
     let mut candidates = Vec::new();
@@ -52,9 +50,6 @@ pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
             candidates.push(("without the later rounds".to_owned(), keep_steps(plan, 0..round.end)));
         }
     }
-    if kinds.contains(&StepKind::Count) {
-        candidates.push(("without the steps that only count".to_owned(), keep_steps(plan, 0..kinds.len())));
-    }
     candidates
 }
 
@@ -75,13 +70,12 @@ fn step_kinds(plan: &Plan<Installed>) -> Vec<StepKind> {
     plan.steps.iter().map(|step| step.action.step_kind()).collect()
 }
 
-/// Returns a copy of the plan with only the steps at the `kept` positions, and without any `count` steps, which only
-/// serve statistics. It also drops the plan's triggers (the events that a pass must reach), because the steps that lead
-/// to them may be gone.
+/// Returns a copy of the plan with only the steps at the `kept` positions. It also drops the plan's triggers,
+/// because the steps that lead to them may be gone.
 fn keep_steps(plan: &Plan<Installed>, kept: Range<usize>) -> Plan<Installed> {
     let mut smaller = Plan { trigger: Vec::new(), ..plan.clone() };
-    for (position, step) in plan.steps.iter().enumerate().rev() {
-        if step.action.step_kind() == StepKind::Count || !kept.contains(&position) {
+    for position in (0..plan.steps.len()).rev() {
+        if !kept.contains(&position) {
             smaller = without_step(&smaller, position);
         }
     }
@@ -108,7 +102,7 @@ mod tests {
 
     #[test]
     fn last_active_round_contains_the_last_fault_that_took_effect() {
-        let kinds = [Mark, Kill, Check, Work, PowerLoss, Count, Check, Kill, Check];
+        let kinds = [Mark, Kill, Check, Work, PowerLoss, Mark, Check, Kill, Check];
         assert_eq!(last_active_round(&kinds, &[0, 1, 2, 3, 4, 5, 6]), Some(3..7));
         assert_eq!(last_active_round(&kinds, &[0, 1, 2, 3]), Some(0..3));
         assert_eq!(last_active_round(&kinds[3..7], &[0, 1, 2, 3]), None);

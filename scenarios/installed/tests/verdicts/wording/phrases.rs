@@ -103,7 +103,6 @@ pub const LOST_TRANSFERS: &str = "lost transfers";
 
 // For `loops`.
 pub const NO_SYSTEM_CALL: &str = "`loops` on `test` makes no system call";
-pub const STOPS_CLOCK: &str = "`loops` on `db` stops the clock";
 
 // For `losses`.
 pub const CALLS_ADD: &str = "calls add";

@@ -405,7 +405,7 @@ impl FailureRecord {
         matches!((&self.confirmed_cause, &other.confirmed_cause), (Some(ours), Some(theirs)) if ours != theirs)
     }
 
-    /// Returns the fingerprint that this failure had before kernel 4 appended the quoted message, if it has one.
+    /// Returns the fingerprint without its quoted message, as older corpora store it, if it has such a message.
     pub fn earlier_fingerprint(&self) -> Option<&str> {
         Some(self.fingerprint.rsplit_once(": message \"")?.0)
     }

@@ -52,6 +52,9 @@ impl ReplayedRun<'_> {
         let Self { plan, regression, .. } = *self;
         let verdict = &done.result.verdict;
         let mut text = blame::lines(done.blame.as_ref()) + &regression.difference_lines() + &self.change_lines();
+        if !regression.is_reproduced_by(verdict) {
+            text.push_str(&self.outdated_seed_line());
+        }
         text.push_str(&format!("  {:<12} {}, seed {}\n", "scenario:", plan.scenario, plan.seed));
         text.push_str(&match verdict.class {
             Class::Pass => format!("  {:<12} event {}, trace {:016x}\n", "at:", verdict.step, verdict.trace),
@@ -88,6 +91,12 @@ impl ReplayedRun<'_> {
         output::print(&(text + &regression.caveats(&done.result)));
     }
 
+    /// Returns the line that says why a saved failure may need another seed, or an empty text.
+    pub fn outdated_seed_line(&self) -> String {
+        let reason = self.regression.outdated_seed.as_ref().filter(|_| self.regression.failure.is_some());
+        reason.map(|reason| format!("  {reason}\n")).unwrap_or_default()
+    }
+
     /// Returns the report lines about what changed since the plan was saved: the outcome, outdated parts of the plan's
     /// setup, and the host files that the run uses. If the inputs of a recorded violation changed, it suggests
     /// `confirm`.
@@ -115,7 +124,8 @@ impl ReplayedRun<'_> {
             // An edit changes a file's time too, and is the likelier cause.
             let times = if has_changed_inputs { Vec::new() } else { plan.changed_times() };
             text.extend(times.iter().map(indented));
-            if plan.system.needs_system_file && !has_changed_inputs && listing.is_empty() && times.is_empty() {
+            let has_cause = has_changed_inputs || plan.outdated_seed.is_some();
+            if plan.system.needs_system_file && !has_cause && listing.is_empty() && times.is_empty() {
                 text.push_str(
                     "  no file that the run used has changed; possible causes are a secret with another value,\n  \
                      a file's time, uninitialised memory, `rdrand`, or a new file such as a cache of Python\n",

@@ -95,7 +95,12 @@ pub fn report(
     }
     notes += &trial.aim_lines();
     let is_weak = |status| status == exit::PASSED && trial.outcome() == Outcome::ProvesNothing;
-    let status_for = |status| if is_weak(status) && !test.accepts_weak() { exit::VOID } else { status };
+    let status_for = |status| match replayed.differences {
+        // Whatever the other seeds do, the saved plan does not reproduce its failure.
+        Some(_) => exit::NOT_AS_RECORDED,
+        None if is_weak(status) && !test.accepts_weak() => exit::VOID,
+        None => status,
+    };
 
     // The report of the plan's own run would mislead if the other seeds have another outcome.
     let has_own_pass = own_run.result.verdict.class == Class::Pass;
@@ -105,8 +110,14 @@ pub fn report(
         report_run(args, pool, replayed, &mut own_run)?;
     } else if !args.json {
         let file = inline(&replayed.file.to_string_lossy()).to_string();
-        let title = if has_passed { format!("pass: {file}") } else { format!("{file}:") };
-        output::print(&format!("{title}\n{}", replayed.regression.difference_lines()));
+        let title = if has_passed {
+            format!("pass: {file}")
+        } else if replayed.differences.is_some() {
+            format!("not as recorded: {file}")
+        } else {
+            format!("{file}:")
+        };
+        output::print(&format!("{title}\n{}", replayed.regression.difference_lines() + &replayed.outdated_seed_line()));
     }
     // A failure at another event can have the plan's own seed.
     let is_seed_taken = runs.first_failure().is_some_and(|done| done.number == replayed.plan.seed);
@@ -122,7 +133,7 @@ pub fn report(
     if is_weak && !interrupt::happened() {
         notes += &weakness_line(test, passes);
     }
-    let mut entry = json_entry(replayed.file, None, runs.take_json(), &assessment);
+    let mut entry = json_entry(replayed.file, replayed.differences, runs.take_json(), &assessment);
     entry["too_weak"] = json!(is_weak);
     let is_void = assessment.status == exit::VOID && trial.outcome() == Outcome::RuledOut;
     entry["outcome"] = json!(if is_void { Outcome::ProvesNothing } else { trial.outcome() });

@@ -1,4 +1,4 @@
-//! Test programs that use no sockets, but need the newest version of the simulated kernel.
+//! Test programs that use no sockets.
 
 use std::{io, process::Command};
 

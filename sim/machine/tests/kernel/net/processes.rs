@@ -1,4 +1,4 @@
-//! Test programs for capabilities, timers and signals that need the newest version of the simulated kernel.
+//! Test programs for capabilities, timers and signals.
 
 #![allow(unsafe_code, reason = "std and rustix have no safe form of these calls")]
 

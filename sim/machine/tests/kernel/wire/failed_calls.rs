@@ -62,7 +62,7 @@ fn errno<T>(result: io::Result<T>) -> Result<T, i32> {
 fn a_retry_does_not_rescue_the_data(stage: &mut Stage, [host, _]: [HostId; 2]) {
     assert_eq!(fail_first(stage, host, "failing-sync", Failable::Sync), "log: [Err(5), Ok(()), Err(5)] new");
     assert_eq!(stage.cluster.disk_error_ns(host), None);
-    stage.cluster.lose_power(host, DiskModel::Posix).expect("the disk can be laid out");
+    stage.cluster.lose_power(host, DiskModel::Posix, 0).expect("the disk can be laid out");
     let path = stage.cluster.real_path(host, "log".as_ref()).expect("it is on the disk");
     assert_eq!(fs::read_to_string(path).expect("the file survives"), "old");
 }

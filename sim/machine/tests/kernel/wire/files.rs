@@ -85,7 +85,7 @@ pub fn map_and_sync(paths: &[&str]) -> io::Result<()> {
 
 fn damage_keeps_the_mtime(stage: &mut Stage, [host, _]: [HostId; 2]) {
     stage.run(host, "files-create");
-    stage.cluster.lose_power(host, DiskModel::Posix).expect("the disk can be laid out");
+    stage.cluster.lose_power(host, DiskModel::Posix, 0).expect("the disk can be laid out");
     stage.cluster.power_on(host);
     let before = stage.run(host, "files-mtime");
     let path = stage.cluster.real_path(host, "one".as_ref()).expect("it is on the disk");
@@ -100,7 +100,7 @@ fn mtime() -> io::Result<()> {
 
 fn real_stamps_stay_hidden(stage: &mut Stage, [host, _]: [HostId; 2]) {
     stage.run(host, "files-create");
-    stage.cluster.lose_power(host, DiskModel::Posix).expect("the disk can be laid out");
+    stage.cluster.lose_power(host, DiskModel::Posix, 0).expect("the disk can be laid out");
     stage.cluster.power_on(host);
     assert_eq!(stage.run(host, "files-stamps"), "");
 }

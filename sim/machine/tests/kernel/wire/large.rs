@@ -78,7 +78,7 @@ fn files_and_reserved_space_take_no_room_in_the_model(stage: &mut Stage, [one, _
     stage.cluster.limits.space = Some(64 << 20);
     assert_eq!(stage.run(one, "large-files"), "true\n60 GiB\nErr(StorageFull)\n");
     stage.cluster.sync_disk(one);
-    stage.cluster.lose_power(one, DiskModel::Ext4).expect("the disk can be laid out");
+    stage.cluster.lose_power(one, DiskModel::Ext4, 0).expect("the disk can be laid out");
     stage.cluster.power_on(one);
     let space = stage.cluster.real_path(one, "space".as_ref()).expect("it is on the disk");
     assert_eq!(fs::metadata(space).expect("the file survives").len(), 60 << 30);
@@ -132,7 +132,7 @@ fn count_in_attribute() -> io::Result<()> {
 fn attributes_survive_a_power_loss(stage: &mut Stage, [one, two]: [HostId; 2]) {
     for expected in ["0 0 ", "1 1 ", "2 2 "] {
         assert_eq!([one, two].map(|host| stage.run(host, "large-attributes")), [expected; 2]);
-        stage.cluster.lose_power(one, DiskModel::Kill).expect("the disk can be laid out");
+        stage.cluster.lose_power(one, DiskModel::Kill, 0).expect("the disk can be laid out");
         stage.cluster.power_on(one);
     }
     stage.run(one, "wire-asker");

@@ -31,7 +31,7 @@ fn a_full_disk_refuses_only_new_blocks(stage: &mut Stage, [host, _]: [HostId; 2]
         reserve again ok, reserve more full, punch ok\n\
         empty file ok, first byte full, mkdir full, mkdir again 17, short link ok, long link full\n";
     assert_eq!(stage.run(host, "space-use"), expected);
-    stage.cluster.lose_power(host, DiskModel::Posix).expect("the disk can be laid out");
+    stage.cluster.lose_power(host, DiskModel::Posix, 0).expect("the disk can be laid out");
     stage.cluster.power_on(host);
     assert_eq!(stage.run(host, "space-old"), "9\n");
 }

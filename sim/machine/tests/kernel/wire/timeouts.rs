@@ -141,7 +141,7 @@ fn data_without_an_answer_ends_a_connection(stage: &mut Stage, [one, two]: [Host
 fn keepalive_finds_a_host_that_started_again(stage: &mut Stage, [one, two]: [HostId; 2]) {
     start(stage, two, "wire-server");
     let programs = ["wire-idle", "wire-idle-keepalive"].map(|name| start(stage, one, name));
-    stage.cluster.lose_power(two, machine::disk::DiskModel::Kill).expect("the host runs");
+    stage.cluster.lose_power(two, machine::disk::DiskModel::Kill, 0).expect("the host runs");
     stage.cluster.power_on(two);
     pass(stage, 10);
     assert_eq!(stage.output(programs[0]), "");

@@ -77,7 +77,7 @@ pub fn getdents64(task: &mut Task, fd: Fd, buffer: Ptr<u8>, capacity: u32) -> Re
     // A test's files may be anywhere, and a server can keep its own in `/tmp`.
     let may_be_own =
         task.outside.test.runs_test(task.kernel.schedule.host()) || stat.st_dev == task.kernel.settings.system;
-    let is_varied_mount = may_be_own && !is_in_proc && task.has_fix(Fix::VariedMounts);
+    let is_varied_mount = may_be_own && !is_in_proc;
     let seed = if is_on_disk || is_varied_mount { task.kernel.seed(Source::DirectoryOrder) } else { 0 };
     let sort_key = |name: &[u8]| {
         if is_in_proc && let Some(pid) = proc::parse_number(name) {

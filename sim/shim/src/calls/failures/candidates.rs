@@ -50,32 +50,24 @@ pub fn classify_call<'a>(task: &mut Task, kinds: u16, buffer: &'a mut [u8]) -> O
     use Failable::*;
 
     let arguments = Arguments::of(task);
-    let is_realistic = task.has_fix(Fix::RealisticFailures);
     let wants = |kind: Failable| kinds & kind.bit() != 0;
     let mmap_flags = arguments.flags(3);
 
     let candidate = match task.number() {
         __NR_write | __NR_writev | __NR_pwrite64 | __NR_pwritev | __NR_pwritev2 | __NR_sendfile
         | __NR_copy_file_range
-            if wants(Write) && is_realistic =>
+            if wants(Write) =>
         {
             Candidate::for_write(task, Transfer::of(task)?, buffer)
-        }
-        __NR_write | __NR_writev if wants(Write) => Candidate::for_legacy_write(task, arguments.fd(0), None, buffer),
-        __NR_pwrite64 | __NR_pwritev | __NR_pwritev2 if wants(Write) => {
-            Candidate::for_legacy_write(task, arguments.fd(0), Some(arguments.word(3)), buffer)
         }
         __NR_fallocate if wants(Write) && arguments.flags(1) & FALLOC_FL_PUNCH_HOLE == 0 => {
             Candidate::for_fd(task, arguments.fd(0), Write, ENOSPC, buffer)
         }
         __NR_ftruncate if wants(Write) => Candidate::for_fd(task, arguments.fd(0), Write, EIO, buffer),
-        __NR_fsync | __NR_fdatasync if wants(Sync) && is_realistic => {
-            Candidate::for_sync(task, arguments.fd(0), buffer)
-        }
-        __NR_msync if wants(Sync) && is_realistic && arguments.flags(2) & !MS_INVALIDATE == MS_SYNC => {
+        __NR_fsync | __NR_fdatasync if wants(Sync) => Candidate::for_sync(task, arguments.fd(0), buffer),
+        __NR_msync if wants(Sync) && arguments.flags(2) & !MS_INVALIDATE == MS_SYNC => {
             Candidate::for_msync(task, arguments.bytes(0), buffer)
         }
-        __NR_fsync | __NR_fdatasync if wants(Sync) => Candidate::for_fd(task, arguments.fd(0), Sync, EIO, buffer),
         __NR_read | __NR_readv | __NR_pread64 | __NR_preadv | __NR_preadv2 if wants(Read) => {
             Candidate::for_fd(task, arguments.fd(0), Read, EIO, buffer)
         }
@@ -87,18 +79,10 @@ pub fn classify_call<'a>(task: &mut Task, kinds: u16, buffer: &'a mut [u8]) -> O
             Candidate::for_open(task, arguments.at_path(0), arguments.flags(2), buffer)
         }
         __NR_creat if wants(Open) => Candidate::for_open(task, arguments.cwd_path(0), O_CREAT, buffer),
-        __NR_mkdir if wants(Open) && is_realistic => {
-            Candidate::for_path(task, arguments.cwd_path(0), Open, ENOSPC, buffer)
-        }
-        __NR_mkdirat if wants(Open) && is_realistic => {
-            Candidate::for_path(task, arguments.at_path(0), Open, ENOSPC, buffer)
-        }
-        __NR_unlink if wants(Remove) && is_realistic => {
-            Candidate::for_path(task, arguments.cwd_path(0), Remove, EIO, buffer)
-        }
-        __NR_unlinkat if wants(Remove) && is_realistic => {
-            Candidate::for_path(task, arguments.at_path(0), Remove, EIO, buffer)
-        }
+        __NR_mkdir if wants(Open) => Candidate::for_path(task, arguments.cwd_path(0), Open, ENOSPC, buffer),
+        __NR_mkdirat if wants(Open) => Candidate::for_path(task, arguments.at_path(0), Open, ENOSPC, buffer),
+        __NR_unlink if wants(Remove) => Candidate::for_path(task, arguments.cwd_path(0), Remove, EIO, buffer),
+        __NR_unlinkat if wants(Remove) => Candidate::for_path(task, arguments.at_path(0), Remove, EIO, buffer),
         // The subject of a rename is the new name.
         __NR_rename if wants(Rename) => Candidate::for_path(task, arguments.cwd_path(1), Rename, ENOSPC, buffer),
         __NR_renameat | __NR_renameat2 if wants(Rename) => {
@@ -114,7 +98,7 @@ pub fn classify_call<'a>(task: &mut Task, kinds: u16, buffer: &'a mut [u8]) -> O
         __NR_mmap if wants(Allocate) && mmap_flags & MAP_ANONYMOUS != 0 => {
             let is_writable = arguments.flags(2) & PROT_WRITE != 0;
             // A fixed mapping allocates if it replaces an inaccessible reservation, which is how Go grows its heap.
-            let is_new = mmap_flags & MAP_FIXED == 0 || (is_realistic && arguments.pointer::<u8>(0).load().is_err());
+            let is_new = mmap_flags & MAP_FIXED == 0 || arguments.pointer::<u8>(0).load().is_err();
             if is_writable && is_new { Candidate::for_allocation(arguments.word(1), Err(ENOMEM), buffer) } else { None }
         }
         __NR_mremap if wants(Allocate) => {
@@ -129,14 +113,11 @@ pub fn classify_call<'a>(task: &mut Task, kinds: u16, buffer: &'a mut [u8]) -> O
         }
 
         __NR_connect if wants(Connect) => Candidate::for_connect(arguments.pointer(1), buffer),
-        __NR_accept | __NR_accept4 if wants(Accept) && is_realistic => {
-            Candidate::for_accept(task, arguments.fd(0), buffer)
-        }
+        __NR_accept | __NR_accept4 if wants(Accept) => Candidate::for_accept(task, arguments.fd(0), buffer),
         _ => None,
     };
     // `for_open` can return either of two kinds, and only one of them may be wanted.
-    candidate
-        .filter(|candidate| wants(candidate.kind) && (!is_realistic || preconditions::are_met(task, candidate.kind)))
+    candidate.filter(|candidate| wants(candidate.kind) && preconditions::are_met(task, candidate.kind))
 }
 
 impl<'a> Candidate<'a> {
@@ -179,18 +160,6 @@ impl<'a> Candidate<'a> {
         let subject = real::format(&mut buffer[..32], format_args!("port {}", listener.local.port)).to_bytes();
         let failure = Failure::Returns(Err(ENFILE));
         (listener.state == State::Listening).then_some(Self { kind: Failable::Accept, subject, failure })
-    }
-
-    /// Describes how a write fails without [`Fix::RealisticFailures`]: with `ENOSPC` if it starts at or beyond the end
-    /// of the file, and with `EIO` otherwise. An `offset` of `None` or -1 means the descriptor's own offset.
-    fn for_legacy_write(task: &Task, fd: Fd, offset: Option<usize>, buffer: &'a mut [u8]) -> Option<Self> {
-        let stat = real::fstat(fd).ok().filter(|stat| stat.is(S_IFREG))?;
-        let offset = match offset {
-            None | Some(usize::MAX) => real::file_offset(fd).ok()?,
-            Some(offset) => offset,
-        };
-        let appends = offset as u64 >= stat.st_size || real::status_flags(fd).is_ok_and(|flags| flags & O_APPEND != 0);
-        Self::for_fd(task, fd, Failable::Write, if appends { ENOSPC } else { EIO }, buffer)
     }
 
     /// Describes how an `open` would fail: with `ENOSPC` if it creates the file, and with `ENFILE` if the file exists.

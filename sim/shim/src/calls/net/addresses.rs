@@ -70,17 +70,16 @@ pub fn bind(task: &mut Task, socket: NetSocket, sockaddr: Bytes) -> Result<()> {
     }
 
     let address = read_sockaddr(task, socket, sockaddr)?;
-    let has_options = task.has_fix(Fix::SocketOptions);
     let model = socket.model(task);
     if model.local.port != 0 || model.state != State::Fresh || (model.only_v6 && is_v4(address.ip)) {
         return Err(EINVAL);
     }
     let is_udp_group = model.protocol == Protocol::Datagram && (is_multicast(address.ip) || is_broadcast(address.ip));
-    let binds_freely = has_options && options::is_enabled(model, (SOL_IP, IP_FREEBIND));
+    let binds_freely = options::is_enabled(model, (SOL_IP, IP_FREEBIND));
     if !is_udp_group && !binds_freely && host_of(address.ip, model.host) != Some(model.host) {
         return Err(EADDRNOTAVAIL);
     }
-    if has_options && address.port == 0 && options::is_enabled(model, (SOL_IP, IP_BIND_ADDRESS_NO_PORT)) {
+    if address.port == 0 && options::is_enabled(model, (SOL_IP, IP_BIND_ADDRESS_NO_PORT)) {
         model.local.ip = address.ip;
         return Ok(());
     }

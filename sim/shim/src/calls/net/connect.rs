@@ -190,7 +190,7 @@ pub fn shutdown(task: &mut Task, socket: NetSocket, how: u32) -> Result<()> {
     if how > SHUT_RDWR {
         return Err(EINVAL);
     }
-    if socket.model(task).protocol == Protocol::Datagram && task.has_fix(Fix::UdpShutdown) {
+    if socket.model(task).protocol == Protocol::Datagram {
         return datagrams::shutdown(task, socket, how);
     }
 

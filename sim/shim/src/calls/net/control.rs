@@ -45,14 +45,12 @@ pub fn write_control_messages(
 ) -> Result<ControlWriter> {
     let mut writer = ControlWriter { buffer, length: 0, is_truncated: false };
     let Received { destination, envelope, .. } = *received;
-    let has_options = task.has_fix(Fix::SocketOptions);
     let now_ns = task.clock().wall_ns(task.now_ns());
     // The program passes these addresses back when it responds, so they must be the ones that it knows.
     let host = task.schedule().host();
     let is_group = is_broadcast(destination) || is_multicast(destination);
     let local = if is_group { own_ip(host, destination) } else { destination };
-    let [shown_local, shown_destination] =
-        [local, destination].map(|ip| if has_options { task.net.fixed.outer(ip) } else { ip });
+    let [shown_local, shown_destination] = [local, destination].map(|ip| task.net.fixed.outer(ip));
 
     let model = socket.model(task);
     let is_enabled = |option| options::is_enabled(model, option);
@@ -61,7 +59,7 @@ pub fn write_control_messages(
         Protocol::Stream if received.count > 0 => Some(now_ns),
         _ => None,
     };
-    if has_options && let Some(arrival_ns) = arrival_ns {
+    if let Some(arrival_ns) = arrival_ns {
         if is_enabled((SOL_SOCKET, SO_TIMESTAMP)) {
             writer.append(SOL_SOCKET, SO_TIMESTAMP, &[Timeval::from_ns(arrival_ns).bytes()])?;
         } else if is_enabled((SOL_SOCKET, SO_TIMESTAMPNS)) {

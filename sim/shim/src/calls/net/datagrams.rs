@@ -37,10 +37,8 @@ fn iovecs_with_header(header: Bytes, buffers: Buffers) -> Result<([Bytes; IOVECS
     Ok((iovecs, count))
 }
 
-/// Returns the size of the header in front of each incoming datagram on the real socket.
-pub fn incoming_header_bytes(task: &Task) -> usize {
-    2 * HEAD + Envelope::bytes_in(&task.kernel.schedule)
-}
+/// The size of the header in front of each incoming datagram on the real socket.
+pub const INCOMING_HEADER_BYTES: usize = 2 * HEAD + Envelope::BYTES;
 
 /// Receives one datagram into the program's buffers, and waits for it if the call may block.
 pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result<Received> {
@@ -52,10 +50,9 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
     let real_flags = flags & (MSG_PEEK | MSG_TRUNC) | MSG_DONTWAIT;
     loop {
         socket.take_error(task)?;
-        let mut header = [0; 2 * HEAD + Envelope::BYTES];
-        let header = &mut header[..incoming_header_bytes(task)];
+        let mut header = [0; INCOMING_HEADER_BYTES];
         // SAFETY: the call gets the header's length, and returns before the header is read.
-        let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(&raw mut *header) }, buffers)?;
+        let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(&raw mut header[..]) }, buffers)?;
 
         match real::receive(socket.fd, &iovecs[..iovec_count], Bytes::ZERO, real_flags) {
             Err(EAGAIN) if may_await_netlink => {
@@ -67,7 +64,7 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
             Err(error) => return Err(error),
             // Every datagram has a header, so this means that the socket was shut down for reading. Only a blocking
             // call then returns 0.
-            Ok((0, _)) if task.has_fix(Fix::UdpShutdown) => {
+            Ok((0, _)) => {
                 return if socket.may_block(flags) { Ok(Received::without_addresses(0)) } else { Err(EAGAIN) };
             }
             Ok((packet_bytes, message_flags)) => {
@@ -138,7 +135,7 @@ pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, me
     }
 
     let mut envelope = Envelope::DEFAULT;
-    if task.has_fix(Fix::SocketOptions) && socket.model(task).protocol == Protocol::Datagram {
+    if socket.model(task).protocol == Protocol::Datagram {
         envelope = send_options::envelope(task, socket, destination.ip, flags, message.msg_control)?;
         send_options::check_size(socket.model(task), destination.ip, envelope, length)?;
     }
@@ -146,9 +143,8 @@ pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, me
     let mut header = [0; HEAD + Envelope::BYTES];
     header[..HEAD].copy_from_slice(&destination.to_bytes());
     header[HEAD..].copy_from_slice(&envelope.to_bytes());
-    let header = &header[..HEAD + Envelope::bytes_in(task.schedule())];
     // SAFETY: the calls below only read the header, which outlives them.
-    let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(header) }, buffers)?;
+    let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(&header[..]) }, buffers)?;
     while let Err(error) = real::send(socket.fd, &iovecs[..iovec_count], REAL_SEND_FLAGS) {
         if error != EAGAIN || !socket.may_block(flags) {
             return Err(error);

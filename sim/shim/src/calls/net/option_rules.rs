@@ -1,5 +1,4 @@
-//! The socket options that [`Fix::SocketOptions`] validates, refuses or acts on. Older kernel versions accept any value
-//! for them, and ignore it.
+//! The socket options that the shim validates, refuses or acts on.
 
 use super::{
     NetSocket, datagrams,

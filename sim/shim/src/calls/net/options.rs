@@ -80,12 +80,11 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
         let_harness_catch_up(task);
     }
 
-    let has_rules = task.has_fix(Fix::SocketOptions);
     let model = socket.model(task);
     if !supports_level(model, level) {
         return Err(ENOPROTOOPT);
     }
-    if has_rules && option_rules::set_special(model, name, Bytes { at: value.cast(), length })? {
+    if option_rules::set_special(model, name, Bytes { at: value.cast(), length })? {
         return Ok(());
     }
     match name {
@@ -97,9 +96,8 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
         | (SOL_IP | SOL_IPV6, MCAST_JOIN_GROUP | MCAST_LEAVE_GROUP) => {
             multicast::change_membership(task, socket, name, Bytes { at: value.cast(), length })?;
         }
-        // The remaining Netlink options are hints. The others get here only in older kernel versions.
-        (SOL_TCP, TCP_CONGESTION) | (SOL_NETLINK, _) => {}
-        (SOL_SOCKET, SO_BINDTODEVICE | SO_ATTACH_FILTER | SO_DETACH_FILTER) => {}
+        // The remaining Netlink options are hints.
+        (SOL_NETLINK, _) => {}
 
         // An IP option may be given as a single byte. All other values are at least an `int`.
         (SOL_IP, _) if (1..i32::BYTES).contains(&length) => {
@@ -131,16 +129,15 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
 }
 
 /// Validates an integer or boolean socket option by Linux's rules, and stores it in the socket. Fails with
-/// `ENOPROTOOPT` for an unknown option. Older kernel versions drop an option that doesn't fit in [`Socket::options`].
+/// `ENOPROTOOPT` for an unknown option.
 fn store_integer_option(task: &mut Task, socket: NetSocket, name: OptionName, value: i32) -> Result<()> {
     /// The size to which Linux raises a smaller `SO_SNDBUF`.
     const SEND_BUFFER_BYTES_MIN: i32 = 4608;
     /// The size to which Linux raises a smaller `SO_RCVBUF`.
     const RECEIVE_BUFFER_BYTES_MIN: i32 = 2304;
 
-    let has_rules = task.has_fix(Fix::SocketOptions);
     let model = socket.model(task);
-    let value = if has_rules { option_rules::normalize(model, name, value)? } else { value };
+    let value = option_rules::normalize(model, name, value)?;
 
     // Linux doubles the requested size of a buffer.
     let doubled = 2 * value.clamp(0, BUFFER_BYTES_MAX);
@@ -155,19 +152,15 @@ fn store_integer_option(task: &mut Task, socket: NetSocket, name: OptionName, va
         _ => return Err(ENOPROTOOPT),
     };
 
-    if has_rules {
-        store(model, name, value);
-        option_rules::apply(task, socket, name, value);
-    } else if model.options.iter().any(|(key, _)| [storage_key(name), FREE_KEY].contains(key)) {
-        store(model, name, value);
-    }
+    store(model, name, value);
+    option_rules::apply(task, socket, name, value);
     Ok(())
 }
 
 /// Stores the value of an option without validating it.
 pub fn store(socket: &mut Socket, name: OptionName, value: i32) {
     let key = storage_key(name);
-    let mut entries = socket.options.iter_mut().chain(&mut socket.more_options);
+    let mut entries = socket.options.iter_mut();
     *entries.find(|(stored, _)| [key, FREE_KEY].contains(stored)).expect("all options fit") = (key, value);
 }
 
@@ -197,7 +190,6 @@ pub fn integer_option(socket: &Socket, name: OptionName) -> Option<i32> {
 /// Implements `getsockopt` on a network socket. The value is truncated if the program's buffer is too small.
 pub fn get(task: &mut Task, socket: NetSocket, name: OptionName, out: OutBuffer) -> Result<()> {
     let (level, option) = name;
-    let has_rules = task.has_fix(Fix::SocketOptions);
     let model = socket.model(task);
     if !supports_level(model, level) {
         return Err(EOPNOTSUPP);
@@ -217,7 +209,7 @@ pub fn get(task: &mut Task, socket: NetSocket, name: OptionName, out: OutBuffer)
         }
         (SOL_TCP, TCP_INFO) => return store(tcp_info(model).bytes()),
         (SOL_TCP, TCP_CONGESTION) => return store(&option_rules::congestion_algorithm(model)),
-        (SOL_SOCKET, SO_BINDTODEVICE) if has_rules => return store(option_rules::interface_name(model)),
+        (SOL_SOCKET, SO_BINDTODEVICE) => return store(option_rules::interface_name(model)),
         // Only Unix sockets know the process at the other end.
         (SOL_SOCKET, SO_PEERCRED) => return store(Ucred { pid: 0, uid: u32::MAX, gid: u32::MAX }.bytes()),
         (SOL_SOCKET, SO_PEERNAME) => return Err(ENOTCONN),

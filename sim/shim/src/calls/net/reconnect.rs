@@ -24,9 +24,7 @@ type EpollEvent = [u32; 3];
 /// called on it again.
 pub fn replace_real_socket(task: &mut Task, socket: NetSocket) -> Result<()> {
     let new = open_real_socket(task, Protocol::Stream, real::status_flags(socket.fd)? & O_NONBLOCK)?;
-    let redirected_all =
-        task.has_fix(Fix::ReconnectKeepsSocket) && redirect_all_references(task, socket.fd, new).is_ok();
-    if !redirected_all {
+    if redirect_all_references(task, socket.fd, new).is_err() {
         // The search needs free descriptors. If it fails, at least the descriptor of this call must work.
         redirect_fd(new, socket.fd);
     }

@@ -15,9 +15,6 @@ use crate::{
 
 /// Receives TCP data into the program's buffers, and returns the number of bytes.
 pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result {
-    if matches!(buffers, Buffers::Many { .. }) && !task.has_fix(Fix::WaitAll) {
-        return receive_available(task, socket, buffers, flags);
-    }
     if flags & MSG_TRUNC != 0 {
         return discard(task, socket, buffers.length(), flags & !MSG_TRUNC);
     }
@@ -33,8 +30,7 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
         if !must_fill_buffer || total == buffers.length() {
             return Ok(total);
         }
-        let has_partial_reads = task.has_fix(Fix::PartialReads);
-        if has_partial_reads && (wait_for_rest(task, socket, flags).is_err() || urgent::is_at_mark(socket)) {
+        if wait_for_rest(task, socket, flags).is_err() || urgent::is_at_mark(socket) {
             return Ok(total);
         }
     }
@@ -89,19 +85,17 @@ fn receive_available(task: &mut Task, socket: NetSocket, buffers: Buffers, flags
 fn wait_for_low_water_mark(task: &mut Task, socket: NetSocket, length: usize, flags: u32) -> Result<()> {
     // Linux treats a negative mark as the highest possible one.
     let mark = options::integer_option(socket.model(task), (SOL_SOCKET, SO_RCVLOWAT));
-    let has_partial_reads = task.has_fix(Fix::PartialReads);
-    let peeks_at_all = has_partial_reads && flags & (MSG_WAITALL | MSG_PEEK) == MSG_WAITALL | MSG_PEEK;
+    let peeks_at_all = flags & (MSG_WAITALL | MSG_PEEK) == MSG_WAITALL | MSG_PEEK;
     let wanted = if peeks_at_all { length } else { mark.map_or(1, |mark| mark as u32 as usize).min(length) };
-    if wanted <= 1 || !task.has_fix(Fix::LowWaterMark) || !socket.may_block(flags) {
+    if wanted <= 1 || !socket.may_block(flags) {
         return Ok(());
     }
 
     let until_ns = receive_deadline_ns(task, socket);
-    let endings = if has_partial_reads { POLLRDHUP | POLLPRI } else { POLLRDHUP };
-    let is_peer_sending = || real::poll(socket.fd, endings, 0) == Ok(0);
+    let is_peer_sending = || real::poll(socket.fd, POLLRDHUP | POLLPRI, 0) == Ok(0);
     while queued_bytes(socket) < wanted && !socket.model(task).is_full && is_peer_sending() {
         let key = Key::of_socket(socket.model(task).inode);
-        let has_part = has_partial_reads && queued_bytes(socket) > 0;
+        let has_part = queued_bytes(socket) > 0;
         let on_signal = if has_part { OnSignal::Interrupt } else { OnSignal::for_deadline(until_ns) };
         if let Err(error) = waits::for_change_on(task, key, until_ns, on_signal) {
             // After a timeout or a signal, the read returns whatever has arrived.

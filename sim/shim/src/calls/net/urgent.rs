@@ -62,7 +62,7 @@ pub(super) fn is_at_mark(socket: NetSocket) -> bool {
 /// If `fd` is a TCP socket with urgent data out of band, returns the number of bytes before that.
 #[inline(never)]
 pub fn bytes_before_mark(task: &mut Task, fd: Fd) -> Option<usize> {
-    let socket = super::find(task, fd).filter(|_| task.has_fix(Fix::PartialReads))?;
+    let socket = super::find(task, fd)?;
     if real::poll(fd, POLLPRI, 0) != Ok(1) || options::is_enabled(socket.model(task), (SOL_SOCKET, SO_OOBINLINE)) {
         return None;
     }

@@ -225,7 +225,7 @@ impl MemoryArea {
 
         let start = hex(start)?;
         // After a crash, redis tests all writable anonymous memory by overwriting it.
-        let is_hidden = file == (0, 0) && SHIM_RANGE.contains(&(start as usize)) && task.has_fix(Fix::HiddenShimMemory);
+        let is_hidden = file == (0, 0) && SHIM_RANGE.contains(&(start as usize));
         let permissions = if is_hidden { *b"---p" } else { permissions.as_bytes().try_into().ok()? };
         let real_end = hex(end)?;
         let shim_area = SHIM_AREAS.iter().find(|(address, _)| *address as u64 == start);

@@ -17,12 +17,10 @@ const AUTOMATIC_NAMES: u64 = 1 << 20;
 const AUTOMATIC_ADDRESS_BYTES: usize = 8;
 
 /// Gives a new socket Linux's usual buffer sizes, whatever the host's defaults are.
-pub fn set_default_buffers(task: &Task, fd: Fd) {
-    if task.has_fix(Fix::HostValues) {
-        for option in [SO_SNDBUF, SO_RCVBUF] {
-            // Linux doubles the value.
-            let _ = real::setsockopt(fd, option, REAL_BUFFER_BYTES as i32 / 2);
-        }
+pub fn set_default_buffers(fd: Fd) {
+    for option in [SO_SNDBUF, SO_RCVBUF] {
+        // Linux doubles the value.
+        let _ = real::setsockopt(fd, option, REAL_BUFFER_BYTES as i32 / 2);
     }
 }
 
@@ -54,10 +52,10 @@ pub fn passes_credentials(task: &Task, fd: Fd) -> bool {
 }
 
 /// Fails with `ENOPROTOOPT` for an option that describes the host, or that is newer than Linux 6.1.
-pub fn check_option(task: &Task, fd: Fd, (level, option): OptionName) -> Result<()> {
+pub fn check_option(fd: Fd, (level, option): OptionName) -> Result<()> {
     let describes_host =
         matches!(option, SO_PEERSEC | SO_PASSSEC | SO_PEERGROUPS | SO_MEMINFO | SO_TIMESTAMPING | SO_TIMESTAMPING_NEW);
-    if level == SOL_SOCKET && (describes_host || option > SO_RCVMARK) && task.has_fix(Fix::HostValues) {
+    if level == SOL_SOCKET && (describes_host || option > SO_RCVMARK) {
         // A descriptor that is no socket has its own error.
         real::getsockopt::<u32>(fd, SO_TYPE)?;
         return Err(ENOPROTOOPT);
@@ -68,7 +66,6 @@ pub fn check_option(task: &Task, fd: Fd, (level, option): OptionName) -> Result<
 /// Replaces the value that a real `getsockopt` wrote to `out`, if it is a cookie.
 pub fn rewrite_option(task: &mut Task, fd: Fd, name: OptionName, out: OutBuffer) -> Result<()> {
     match name {
-        _ if !task.has_fix(Fix::HostValues) => Ok(()),
         (SOL_SOCKET, SO_COOKIE) => out.at.cast().store(cookie(task, fd)?),
         (SOL_SOCKET, SO_NETNS_COOKIE) => out.at.cast().store(u64::from(task.schedule().host()) + 1),
         _ => Ok(()),
@@ -78,9 +75,6 @@ pub fn rewrite_option(task: &mut Task, fd: Fd, name: OptionName, out: OutBuffer)
 /// Replaces the real times and users in the control messages that `recvmsg` wrote. A timestamp becomes the time of the
 /// read.
 pub fn rewrite_control_messages(task: &mut Task, messages: Bytes) -> Result<()> {
-    if !task.has_fix(Fix::HostValues) {
-        return Ok(());
-    }
     let now_ns = task.clock().wall_ns(task.now_ns());
     control::for_each_message(messages, |name, data| {
         let overwrite = |bytes: &[u8]| data.at.write(&bytes[..bytes.len().min(data.length)]);

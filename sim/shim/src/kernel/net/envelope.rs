@@ -1,10 +1,7 @@
 //! The properties that travel with a datagram between the shim and the harness, besides its addresses.
 
-use crate::kernel::{schedule::Schedule, version::Fix};
-
 /// The properties of one datagram. On the real socket, they come between the addresses and the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Envelope {
     /// The source address that the sender chose with `IP_PKTINFO`, or zero.
     pub source_ip: u128,
@@ -27,11 +24,6 @@ impl Envelope {
     /// The envelope of a socket without options.
     pub const DEFAULT: Self =
         Self { source_ip: 0, arrival_ns: 0, segment_bytes: 0, hop_limit: 64, traffic_class: 0, is_corked: false };
-
-    /// Returns the size of an envelope in this run. Older kernel versions send none, because it takes buffer space.
-    pub fn bytes_in(schedule: &Schedule) -> usize {
-        if schedule.has_fix(Fix::SocketOptions) { Self::BYTES } else { 0 }
-    }
 
     /// Serializes the envelope.
     pub fn to_bytes(self) -> [u8; Self::BYTES] {

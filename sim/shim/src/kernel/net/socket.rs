@@ -2,11 +2,8 @@
 
 use super::address::{ANY, Address, covers, host_of, is_loopback};
 
-/// The maximum number of options that a socket remembers in [`Socket::options`].
-pub const OPTIONS_MAX: usize = 16;
-
-/// The number of further options that a socket remembers, so that there is room for every option that can be set.
-const MORE_OPTIONS_MAX: usize = 44;
+/// The number of options that a socket remembers. There is room for every option that can be set.
+const OPTIONS_MAX: usize = 60;
 
 /// A network interface to which `SO_BINDTODEVICE` can restrict a socket. The discriminant is its index.
 #[repr(u8)]
@@ -146,8 +143,6 @@ pub struct Socket {
     pub timeouts_ns: [u64; 2],
     /// Other options that the program set, as pairs of key and value; see [`Socket::option`].
     pub options: [(u32, i32); OPTIONS_MAX],
-    /// The options that did not fit into `options`, whose length is released API.
-    pub(crate) more_options: [(u32, i32); MORE_OPTIONS_MAX],
     /// `SO_BINDTODEVICE`: the only interface that the socket uses.
     pub(crate) interface: Interface,
     /// Whether `IP_MULTICAST_ALL` is off, so that the socket receives only the groups that it joined itself.
@@ -192,7 +187,6 @@ impl Socket {
             queued: 0,
             timeouts_ns: [0; 2],
             options: [(0, 0); OPTIONS_MAX],
-            more_options: [(0, 0); MORE_OPTIONS_MAX],
             interface: Interface::Any,
             only_own_groups: false,
             cork: Cork::NONE,
@@ -203,7 +197,7 @@ impl Socket {
     /// Returns the value of an option, if the program set it. The key is `level << 16 | name`.
     pub fn option(&self, key: u32) -> Option<i32> {
         // Options are never removed, so the first free entry ends the list.
-        let mut stored = self.options.iter().chain(&self.more_options).take_while(|(option_key, _)| *option_key != 0);
+        let mut stored = self.options.iter().take_while(|(option_key, _)| *option_key != 0);
         stored.find(|(option_key, _)| *option_key == key).map(|(_, value)| *value)
     }
 

@@ -1,14 +1,17 @@
-//! Picks the next thread, and the threads to starve, in a run with separate random streams.
+//! Picks the next thread, and the threads to starve.
 //!
 //! Every ready thread has the same chance. But the choice has three rounds, each with its own stream: a machine, one
 //! of its processes, and one of that process's threads. A round draws only if it has a choice. So the order of a
 //! process's threads does not depend on how many threads of other processes were ready in between.
 
-use super::{Schedule, switching::STARVATION_PERIOD_MEAN_NS};
+use super::Schedule;
 use crate::kernel::{
     random::Random,
-    sources::{Seeds, Source, split},
+    sources::{Source, split},
 };
+
+/// The mean simulated time for which one random set of threads is starved, before the scheduler picks the next set.
+const STARVATION_PERIOD_MEAN_NS: u64 = 2_000_000;
 
 impl Schedule {
     /// Picks one of the `count` threads that are eligible to run.
@@ -56,11 +59,11 @@ impl Schedule {
     /// of the threads, and the others starve none.
     ///
     /// The periods depend only on the seed: each fixed window of time is divided into two at a random point.
-    pub(super) fn starve_by_name(&mut self, seeds: Seeds) {
+    pub(super) fn starve_by_name(&mut self) {
         const WINDOW_NS: u64 = 2 * STARVATION_PERIOD_MEAN_NS;
 
         let window_start_ns = self.now_ns / WINDOW_NS * WINDOW_NS;
-        let mut window = seeds.stream(Source::ThreadOrder, window_start_ns);
+        let mut window = self.streams.seeds.stream(Source::ThreadOrder, window_start_ns);
         let boundary_ns = window_start_ns + window.below(WINDOW_NS);
         self.next_starvation_ns = if self.now_ns < boundary_ns { boundary_ns } else { window_start_ns + WINDOW_NS };
 
@@ -79,12 +82,13 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernel::sources::Seeds;
 
     /// Returns the order in which the three threads of a process run during 6,000 picks. `others` lists the machines of
     /// further programs, which start first.
     fn order_beside(others: &[u32]) -> Vec<usize> {
-        let mut schedule = Box::new(Schedule::new(1, 0, false));
-        schedule.streams.seeds = Some(Seeds::new(1));
+        let mut schedule = Box::new(Schedule::EMPTY);
+        schedule.configure(Seeds::new(1), 0, false);
         for (name, host) in (1..).zip(others).chain([(0, &0)]) {
             schedule.holder = schedule.add_program(*host).expect("there is a slot");
             schedule.name_program(schedule.holder, name);

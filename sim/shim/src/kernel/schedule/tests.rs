@@ -4,10 +4,12 @@ use super::*;
 
 /// Returns a scheduler with one process that has `threads` ready threads.
 fn with_threads(seed: u64, threads: u32) -> Box<Schedule> {
-    let mut schedule = Box::new(Schedule::new(seed, 0, false));
+    let mut schedule = Box::new(Schedule::EMPTY);
+    schedule.configure(Seeds::new(seed), 0, false);
     schedule.processes_used = 1;
     for _ in 0..threads {
-        schedule.add_thread(0);
+        let slot = schedule.add_thread(0).expect("there is a slot");
+        schedule.name_program(slot, slot.into());
     }
     schedule
 }
@@ -36,18 +38,6 @@ fn time_jumps_to_the_next_timer_only_if_all_threads_wait() {
     schedule.holder = 0;
     schedule.wait(Wait::SLEEP, NEVER);
     assert_eq!(schedule.next_thread(), None);
-}
-
-#[test]
-fn the_switch_point_in_a_loop_does_not_depend_on_where_the_loop_was_interrupted() {
-    let addresses = [30, 10, 20, 10, 25];
-    for seed in 0..20 {
-        let chosen = |start: usize, iterations: usize| {
-            let observed = [&addresses[start..], &addresses[..start]].concat().repeat(iterations);
-            (start + with_threads(seed, 1).choose_in_loop(&observed)) % addresses.len()
-        };
-        assert!((0..addresses.len()).all(|start| chosen(start, 1 + start % 3) == chosen(0, 1)), "seed {seed}");
-    }
 }
 
 #[test]

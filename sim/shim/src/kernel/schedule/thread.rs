@@ -123,7 +123,7 @@ pub struct Thread {
     /// The set of pending signals that only this thread may take.
     pub pending: u64,
     /// The number of consecutive calls that failed or only queried state, without the thread blocking in between. The
-    /// shim's `spins` module uses it to detect polling loops.
+    /// shim's `busy` module uses it to detect polling loops.
     pub idle_calls: u32,
 }
 

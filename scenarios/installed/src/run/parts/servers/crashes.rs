@@ -15,7 +15,7 @@ use crate::{
     log_tail::{self, CrashReport},
     run::{
         core::Core,
-        parts::{logs::message_clause, missing_files, programs::Programs},
+        parts::{missing_files, programs::Programs},
     },
     spec::{settings::Restart, terms::Notice},
 };
@@ -59,7 +59,7 @@ impl Termination {
             "{}: {frozen_headline}{}{}",
             core.machine_kind(node),
             log_tail::fingerprint_clauses(reason.unwrap_or_default()),
-            message_clause(core, reason.unwrap_or_default())
+            crate::log_tail::message_clause(reason.unwrap_or_default())
         );
         let summary = match reason {
             Some(reason) => format!("{headline}: {}", log_tail::display_line(reason)),

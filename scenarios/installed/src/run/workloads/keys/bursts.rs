@@ -11,12 +11,12 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Plan, Seed, Stream, plan::Nanos};
+use harness::{Plan, Seed, Stream, plan::Nanos, plan::vocabulary::HAND_WRITTEN};
 
 use crate::{
     client::orders::{KeyOperation, Order, OrderStart, Request, RequestAction},
     run::parts::clients::{ORDER_LEAD_TIME, ORDER_LIFETIME},
-    spec::{Installed, kernel, knobs, machines::Machines},
+    spec::{Installed, knobs, machines::Machines},
 };
 
 /// A client with fewer unfinished orders (batches of operations) than this receives its next burst of operations,
@@ -151,7 +151,7 @@ impl BurstGenerator {
             last_values: BTreeMap::new(),
             burst_length: plan.knobs.get(knobs::BURST),
             removal_weight,
-            value_size_max: kernel::value_size(plan).0,
+            value_size_max: value_size_max(plan),
             hot_key_count: (hot_key_count > 0).then_some(hot_key_count),
             hot_key: None,
             recently_written: Vec::new(),
@@ -397,5 +397,13 @@ impl BurstGenerator {
             orders.push(Order { start: OrderStart::Pause(0.0), until: Some(f64::MAX), requests });
         }
         orders
+    }
+}
+
+/// Returns the `value-size` knob. A hand-written plan without it uses its system file's key.
+fn value_size_max(plan: &Plan<Installed>) -> u64 {
+    match knobs::explicit_value(&plan.knobs, knobs::VALUE_SIZE) {
+        None if plan.scenario == HAND_WRITTEN => plan.setup.client.value_size.0,
+        _ => plan.knobs.get(knobs::VALUE_SIZE).0,
     }
 }

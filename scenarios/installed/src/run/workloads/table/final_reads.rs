@@ -26,7 +26,7 @@ use crate::{
         },
         world::World,
     },
-    spec::{kernel, terms::CoverageGap, workloads::Function},
+    spec::{terms::CoverageGap, workloads::Function},
 };
 
 /// The reason why the write or the reads after the last fault did not work.
@@ -97,8 +97,7 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
     // If an acknowledgement had no effect, its message may be delivered again long after the queue was empty. Likewise,
     // a job that was done just before a fault may be done again. So wait, and look once more.
     let must_watch_for_redelivery = table.kind == Kind::Queue && table.guarantees.is_once;
-    let must_watch_for_repeated_jobs =
-        table.kind == Kind::Jobs && awaits_repeated_jobs(world) && !pool(world).are_final_reads_incomplete();
+    let must_watch_for_repeated_jobs = table.kind == Kind::Jobs && !pool(world).are_final_reads_incomplete();
     if must_watch_for_redelivery || must_watch_for_repeated_jobs {
         kill_all_workers(world);
         world.run_for(world.system().limits.recovery)?;
@@ -118,11 +117,6 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
         return Err(Stop::Violated);
     }
     Ok(inconclusive_reason(table.kind, &report))
-}
-
-/// Whether the run waits for jobs that are done again. A plan for an older kernel does so only after a fault.
-fn awaits_repeated_jobs(world: &World<'_>) -> bool {
-    kernel::always_awaits_repeated_jobs(&world.plan().knobs) || world.faults().any_injected()
 }
 
 /// Returns why a history without anomalies still does not count as a pass, or `None` if it does count. Either none of

@@ -25,7 +25,7 @@ use crate::{
         script::{loss::has_time_left, requests::kill_client},
         world::{World, data::DataAccess, workload::Stage},
     },
-    spec::{kernel, terms::CoverageGap},
+    spec::terms::CoverageGap,
 };
 
 /// The number of attempts to read the data that an admin procedure, such as a restore, must keep, before the run gives
@@ -181,9 +181,7 @@ fn are_all_replicas_empty(world: &mut World<'_>, kind: Kind, began_ns: u64) -> R
 /// Whether all writes were lost before the procedure, given that the nodes that it must keep are empty.
 fn was_all_data_lost(world: &mut World<'_>, kind: Kind, began_ns: u64) -> Result<bool, Stop> {
     let may_stay_silent = |node| world.servers().is_held_down(node) || world.core().is_excused(node, Excused::Silence);
-    if !kernel::checks_empty_replicas(&world.plan().knobs)
-        || world.machines().data_nodes().into_iter().any(may_stay_silent)
-    {
+    if world.machines().data_nodes().into_iter().any(may_stay_silent) {
         return Ok(false);
     }
     // New writes would fill the replicas in the meantime.

@@ -19,13 +19,11 @@ use harness::{
 use machine::cluster::{HostId, ProgramId};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    environment::{RESULTS_DIRECTORY, TestEnvironment},
-    released::RawOutput,
-};
+use super::environment::{RESULTS_DIRECTORY, TestEnvironment};
 use crate::{
     check::NO_CASE_RAN,
     facts::{Fact, ProcessStatus, TestFailure},
+    migrate::test_output::RawOutput,
     run::{
         core::{Core, Stop, fail},
         parts::programs::Programs,
@@ -33,7 +31,7 @@ use crate::{
     runners::{
         self, ResultCollector, ResultsError, Runner, TestCommands, TestReport, clean_output_line, python_frames,
     },
-    spec::{Installed, kernel, secrets::Mask, test},
+    spec::{Installed, secrets::Mask, test},
 };
 
 /// One execution of the user's test in the simulation: its environment, its programs, and their results so far.
@@ -126,7 +124,7 @@ impl TestRun {
             && config.environment_mode != test::EnvironmentMode::Released
         {
             let results = ResultCollector::new(config, commands);
-            core.watches_all_output = results.needs_prompt_reads() && kernel::follows_all_cases(core.plan);
+            core.watches_all_output = results.needs_prompt_reads() && core.system.standalone_test().is_some();
             self.results = ResultState::Collecting(results);
             runners::prepare_results_directory(&results_directory(core, host), commands)
                 .or_else(|error| fail("files", format!("cannot prepare the results: {error}")))?;
@@ -173,7 +171,7 @@ impl TestRun {
         for execution in executions {
             results.add_execution(execution.pid, execution.parent_pid, &execution.words);
         }
-        if results.has_tap_writes() && kernel::follows_all_cases(core.plan) {
+        if results.has_tap_writes() && core.system.standalone_test().is_some() {
             core.cluster.follow_tap_writes();
         }
     }
@@ -279,12 +277,6 @@ impl TestRun {
             config.baseline_differences.iter().any(|pattern| wildcard::matches(pattern, &failure.fingerprint()))
         };
         failures.retain(|failure| !is_caused_by_simulation(failure));
-        // With Go, Rust and Python runners, the part before a dot really is a package, module or class.
-        let has_free_names = runners::Selector::for_test(config).is_none() && !config.has_old_known_rules;
-        if has_free_names && let Some((entry, other)) = self.ambiguous_entry(&failures, known) {
-            let problem = format!("`{entry}` in `known` would also hide the failure of another case");
-            return fail("test-results", format!("{problem}; fix that case, or add `{other}`"));
-        }
         // New failures come first, so that a known one cannot hide them.
         failures.sort_by_cached_key(|failure| {
             let fingerprint = failure.fingerprint();
@@ -306,26 +298,6 @@ impl TestRun {
         }
         let first = &failures[0];
         Ok(Fact::TestEnded { failure: Text::from(&first.message[..]), site: first.site.clone(), status, failures })
-    }
-
-    /// Returns a `known` entry that names one case, and the fingerprint of another case that only this entry accepts.
-    /// Entries take a dot for the end of a class name, but ctest and reports also allow it within a name.
-    /// This matters only up to kernel 3, where fingerprints do not tell such cases apart.
-    fn ambiguous_entry(&self, failures: &[TestFailure], known: &[KnownEntry]) -> Option<(String, String)> {
-        let ResultState::Collected { report, .. } = &self.results else { return None };
-        // A new failure must stay the verdict.
-        if failures.iter().any(|failure| !may_accept(known, &failure.fingerprint())) {
-            return None;
-        }
-        failures.iter().find_map(|failure| {
-            let fingerprint = failure.fingerprint();
-            let accepts = |entry: &&KnownEntry| may_accept(std::slice::from_ref(*entry), &fingerprint);
-            let [entry] = Vec::from_iter(known.iter().filter(accepts))[..] else { return None };
-            let rest = fingerprint.strip_prefix(entry.text()).filter(|rest| rest.starts_with('.'))?;
-            let shorter = failure.case.as_ref()?.strip_suffix(rest)?;
-            let is_case = report.cases.iter().flatten().any(|case| case.name == shorter);
-            is_case.then(|| (entry.text().to_owned(), self.secrets.hide(&fingerprint)))
-        })
     }
 
     /// Returns the lines of the test's output that the report of `failure` shows, with secrets masked.
