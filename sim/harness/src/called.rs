@@ -25,11 +25,15 @@ fn choose_command(cargo_command: &str, name: Option<String>, is_run_by_cargo: bo
     }
 }
 
-/// Returns a path as a single shell word, quoted if necessary.
-pub fn word(path: &Path) -> String {
-    let text = path.display().to_string();
+/// Returns a path or a text as a single shell word, quoted if necessary.
+pub fn word(path: &(impl AsRef<Path> + ?Sized)) -> String {
+    let text = path.as_ref().display().to_string();
+    // The library would quote `=`, but in a test's command line, `NAME=VALUE` must remain an assignment.
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+=:,@%".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text;
+    }
+    shlex::Quoter::new().allow_nul(true).quote(&text).expect("only a zero byte can be refused").into_owned()
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 //! Terminals interpret control characters. CI servers interpret lines that begin with `::`, and `##[` anywhere in a
 //! line. So untrusted text never begins a line, and its control characters are escaped.
 
+use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm};
+
 /// The prefix of a continuation line. It keeps untrusted text from beginning a line.
 pub const BAR: &str = "| ";
 
@@ -39,21 +41,15 @@ pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Splits a line at spaces into lines of at most `width` characters. A longer word is not split.
+/// Splits a line at spaces into lines of at most `width` columns. A longer word is not split.
 pub(crate) fn wrap(line: &str, width: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut current = String::new();
-    for word in line.split(' ') {
-        if !current.is_empty() && current.chars().count() + word.chars().count() >= width {
-            lines.push(std::mem::take(&mut current));
-        }
-        if !current.is_empty() {
-            current.push(' ');
-        }
-        current.push_str(word);
-    }
-    lines.push(current);
-    lines
+    // Another crate of a user's build can turn on features that change the defaults.
+    let options = Options::new(width)
+        .break_words(false)
+        .word_separator(WordSeparator::AsciiSpace)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .wrap_algorithm(WrapAlgorithm::FirstFit);
+    textwrap::wrap(line, options).into_iter().map(String::from).collect()
 }
 
 #[cfg(test)]

@@ -200,6 +200,9 @@ fn scan(from: impl BufRead, mut pass: impl FnMut(Entry, u64) -> Result<(), ReadE
             continue;
         }
         if format.is_none() {
+            if text.contains('\0') {
+                return Err(ReadError::Line { line, cause: LineError::ZeroByte });
+            }
             first = line;
             format = recognise(text);
         }

@@ -106,8 +106,7 @@ fn files_are_read_as_people_save_them() {
             with_mark.clone().into_bytes(),
             utf16(&with_mark, u16::to_le_bytes),
             utf16(&with_mark, u16::to_be_bytes),
-            utf16(&text, u16::to_le_bytes),
-            utf16(&text.replace('\n', "\r\n"), u16::to_be_bytes),
+            utf16(&with_mark.replace('\n', "\r\n"), u16::to_be_bytes),
             text.replace('\n', "\r\n").into_bytes(),
             format!("\n{text}\n \n\t\n").into_bytes(),
             text.replace([' ', '\t'], "\u{a0}").into_bytes(),
@@ -121,11 +120,21 @@ fn files_are_read_as_people_save_them() {
 }
 
 #[test]
+fn utf16_without_a_byte_order_mark_is_refused_with_the_remedy() {
+    for text in [EDN.to_owned(), format!("\n{EDN}"), json(""), log("INFO  jepsen.util - ")] {
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let error = read(&utf16(&text, unit)[..]).expect_err("the encoding is unknown").to_string();
+            assert!(error.ends_with("save the file as UTF-8"), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_character_of_utf16_may_contain_the_byte_of_a_line_break() {
     let text =
         "{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :read :value \"\u{a0a}\u{10a}\u{a41}\"}\n";
     for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-        let (operations, _) = judged(&utf16(text, unit));
+        let (operations, _) = judged(&utf16(&format!("\u{feff}{text}"), unit));
         assert_eq!(operations, judged(text.as_bytes()).0);
     }
 }

@@ -31,10 +31,10 @@ mod yaml;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::File,
-    io::Read as _,
     path::{Path, PathBuf},
 };
+
+use text_files::Error as TextError;
 
 use self::scope::Sources;
 pub use self::{
@@ -223,16 +223,12 @@ fn clean(path: &Path) -> PathBuf {
 /// The text of a file, without what editors add to it.
 fn text_of(path: &Path) -> Result<String, Error> {
     let error = |line, problem: String| Error { place: Place::new(path, line, 1), problem };
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(|cause| error(1, format!("cannot read the file: {cause}")))? as u64 > BYTES_MAX {
-        return Err(error(1, format!("the file has more than {BYTES_MAX} bytes; mount long texts as files")));
-    }
-    let text = str::from_utf8(&bytes).map_err(|cause| {
-        let line = 1 + bytes[..cause.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
-        error(line, "the file is not valid UTF-8; save it as UTF-8".to_owned())
+    let text = text_files::read_at_most(path, BYTES_MAX).map_err(|cause| match cause {
+        TextError::Io(cause) => error(1, format!("cannot read the file: {cause}")),
+        TextError::TooLarge => error(1, format!("the file has more than {BYTES_MAX} bytes; mount long texts as files")),
+        TextError::NotUtf8 { line } => error(line, "the file is not valid UTF-8; save it as UTF-8".to_owned()),
     })?;
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     Ok(if text.ends_with('\n') { text } else { text + "\n" })
 }
 

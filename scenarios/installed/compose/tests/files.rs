@@ -66,7 +66,7 @@ fn a_mistake_has_its_place_and_its_remedy() {
         assert!(error.contains(message), "{line}: {error}");
     }
     assert!(read(&[("compose.yaml", b"")]).unwrap_err().contains("the file is empty"));
-    assert!(read(&[("compose.yaml", b"\xff\xfes\0")]).unwrap_err().contains("UTF-8"));
+    assert!(read(&[("compose.yaml", b"# caf\xe9\n")]).unwrap_err().contains("UTF-8"));
 }
 
 /// Reads a service with the volume `v`, and with further lines.

@@ -136,15 +136,10 @@ pub fn clean_output_line(line: &str) -> String {
     without_colours(line).chars().filter(|c| *c == '\t' || !c.is_control()).take(LINE_CHARS_MAX).collect()
 }
 
-/// Removes ANSI colour codes, such as `ESC[1;31m`, from a line.
+/// Removes ANSI escape sequences, such as `ESC[1;31m`, from a line.
 pub fn without_colours(line: &str) -> String {
-    let mut segments = line.split("\u{1b}[");
-    let mut text = segments.next().unwrap_or_default().to_owned();
-    for segment in segments {
-        let after_parameters = segment.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';');
-        text.push_str(after_parameters.strip_prefix('m').unwrap_or(after_parameters));
-    }
-    text
+    // Most lines have none, and the library is not optimised.
+    if line.contains('\u{1b}') { anstream::adapter::strip_str(line).to_string() } else { line.to_owned() }
 }
 
 #[cfg(test)]

@@ -218,12 +218,10 @@ impl ResultCollector {
 
         for (path, contents) in files {
             let Ok(path) = path.strip_prefix(REPORTS_DIRECTORY) else { continue };
-            // Remove byte order marks.
-            let contents = contents.replace('\u{feff}', "");
             if contents.trim_start().starts_with('<') {
-                junit::parse(&mut part.cases, &contents)?;
+                junit::parse(&mut part.cases, contents)?;
             } else {
-                part.parse_tap_report(&path.to_string_lossy(), &contents);
+                part.parse_tap_report(&path.to_string_lossy(), contents);
             }
         }
         Ok(())
@@ -455,7 +453,7 @@ pub fn site_outside_cases(kind: &str, output: &[impl AsRef<str>]) -> String {
 /// cannot be read are skipped.
 pub fn read_result_files(directory: &Path) -> ResultFiles {
     let read = |path: PathBuf| {
-        let contents = String::from_utf8_lossy(&fs::read(&path).ok()?).into_owned();
+        let contents = text_files::decode_lossy(&fs::read(&path).ok()?);
         Some((path.strip_prefix(directory).ok()?.to_owned(), contents))
     };
     let mut paths = list_files(&directory.join(REPORTS_DIRECTORY));

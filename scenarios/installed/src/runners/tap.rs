@@ -31,8 +31,7 @@ pub fn parse(cases: &mut Cases, file: &str, tap: &str) -> bool {
     // The indentation of the YAML block that is currently open, if any.
     let mut yaml_indent = None;
 
-    // Skip a byte order mark.
-    for line in tap.trim_start_matches('\u{feff}').lines() {
+    for line in tap.lines().map(|line| line.trim_start_matches(text_files::is_special_space)) {
         let content = line.trim();
         let indent = line.len() - line.trim_start().len();
         yaml_indent = track_yaml_block(yaml_indent, content, indent);

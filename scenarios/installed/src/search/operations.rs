@@ -3,12 +3,7 @@
 //! An operation is a line of text, such as `SET a 1`, that the run passes to the table's `apply` command. The lines
 //! come from the table's `generate` command or from its `files`. `survival` turns them into steps.
 
-use std::{
-    fs,
-    io::{self, Read as _},
-    path::Path,
-    sync::OnceLock,
-};
+use std::{io, path::Path, sync::OnceLock};
 
 use harness::{Plan, Seed, evidence::Row, plan::vocabulary::HAND_WRITTEN};
 
@@ -141,22 +136,17 @@ fn file_usage_row(file: &Path, is_used: bool) -> Row {
 /// Reads a file of operations. Fails if it is not valid UTF-8, or larger than [`BYTES_MAX`].
 fn read_text_file(path: &Path) -> Result<String, LoadError> {
     let origin = path.display().to_string();
-    let mut bytes = Vec::new();
-    match fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)) {
-        Err(source) => Err(LoadError::Unreadable { origin, source }),
-        Ok(length) if length > BYTES_MAX => Err(LoadError::TooLarge { origin }),
-        Ok(_) => String::from_utf8(bytes).map_err(|error| {
-            let valid_prefix = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            let line = 1 + valid_prefix.iter().filter(|byte| **byte == b'\n').count();
-            LoadError::InvalidUtf8 { origin, line }
-        }),
-    }
+    text_files::read_at_most(path, BYTES_MAX as u64).map_err(|error| match error {
+        text_files::Error::Io(source) => LoadError::Unreadable { origin, source },
+        text_files::Error::TooLarge => LoadError::TooLarge { origin },
+        text_files::Error::NotUtf8 { line } => LoadError::InvalidUtf8 { origin, line },
+    })
 }
 
 /// Splits `text` into operations, one per line. It skips empty lines, `#` comments, and the operations that match the
 /// table's `avoid` patterns. Fails if none are left. `origin` names the text in errors.
 fn parse_operations(origin: String, text: &str, table: &OperationsTable) -> Result<Vec<Line>, LoadError> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = text.trim_start_matches(text_files::is_special_space).replace("\r\n", "\n");
     let numbered = (1..).zip(text.split(['\n', '\r']).map(str::trim));
     let lines: Vec<(usize, &str)> = numbered.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
 

@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io::Read as _,
+    fs,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
@@ -48,27 +47,18 @@ pub fn read(path: &Path) -> Result<SystemFile, SystemError> {
     images::pin(system)
 }
 
-/// Reads a system file from disk, and checks its size and encoding. Removes the byte order mark and the CRLF line
-/// endings that some editors add, so that they don't change the plans.
+/// Reads a system file. Replaces CRLF line endings, so that they don't change the plans.
 fn read_normalized_text(path: &Path) -> Result<String, SystemError> {
     if path.is_dir() {
         return Err(SystemError::IsDirectory(path.to_owned()));
     }
 
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| SystemError::Unreadable { path: path.to_owned(), error })?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(SystemError::TooLong { path: path.to_owned(), bytes_max: FILE_BYTES_MAX });
-    }
-
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-        SystemError::NotUtf8 { path: path.to_owned(), line }
+    let text = text_files::read_at_most(path, FILE_BYTES_MAX).map_err(|error| match error {
+        text_files::Error::Io(error) => SystemError::Unreadable { path: path.to_owned(), error },
+        text_files::Error::TooLarge => SystemError::TooLong { path: path.to_owned(), bytes_max: FILE_BYTES_MAX },
+        text_files::Error::NotUtf8 { line } => SystemError::NotUtf8 { path: path.to_owned(), line },
     })?;
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    Ok(text.replace("\r\n", "\n"))
 }
 
 /// Prints a hint for each `[choices]` variable that would be empty in a node's `once` command, which prepares its

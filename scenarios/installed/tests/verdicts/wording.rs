@@ -52,10 +52,10 @@ fn a_wrong_file_gets_the_remedy() {
     let folder = OnGitHub::new(IDLE);
     folder.write("plan.toml", &folder.run("plan system.toml --seed 1", 0));
     folder.write("empty.toml", "");
-    fs::write(folder.0.path().join("wide.toml"), b"\xff\xfe[\0").expect("the folder is writable");
+    fs::write(folder.0.path().join("latin.toml"), b"# caf\xe9\n").expect("the folder is writable");
     for (arguments, message) in [
         ("run empty.toml", "empty.toml:1:1: the system file needs `node`"),
-        ("run wide.toml", "wide.toml:1: the file is not valid UTF-8"),
+        ("run latin.toml", "latin.toml:1: the file is not valid UTF-8"),
         ("fuzz MISSING.TOML", "cannot read the system file MISSING.TOML: no such file"),
         ("run plan.toml", "replay plan.toml`"),
         ("replay system.toml", "run system.toml` tests it"),

@@ -69,9 +69,6 @@ pub struct AnyPlan {
 /// inject faults).
 const RECORDING_RUN_LABEL: &str = "recording run";
 
-/// Some editors put this character at the start of a UTF-8 file, so it is skipped when looking at a plan's first line.
-const BYTE_ORDER_MARK: char = '\u{feff}';
-
 /// The system-specific part of an [`AnyPlan`]: the typed plan, and the values from it that commands read without
 /// knowing its type. Clones of the plan share it.
 #[derive(Clone)]
@@ -240,7 +237,7 @@ impl AnyPlan {
     fn is_shrunk_or_hand_written(&self, text: &str) -> bool {
         match &self.recorded {
             // `shrink` starts the file with a comment that names the class of the failure.
-            Some(recorded) => text.trim_start_matches(BYTE_ORDER_MARK).starts_with(&format!("# {}: ", recorded.class)),
+            Some(recorded) => text.starts_with(&format!("# {}: ", recorded.class)),
             // Random plans have a `knobs` table, so assume that a plan without one was written by hand.
             None => !text.lines().any(|line| line.trim_start_matches([' ', '[']).starts_with("knobs")),
         }

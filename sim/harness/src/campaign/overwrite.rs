@@ -72,7 +72,7 @@ impl OutputKind {
             .and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head))
             .map_err(|error| anyhow::anyhow!("cannot read {} before replacing it: {error}", path.display()))?;
         anyhow::ensure!(
-            self.matches(&String::from_utf8_lossy(&head)),
+            self.matches(&text_files::decode_lossy(&head)),
             "{} exists and is not {}",
             path.display(),
             self.description()
@@ -82,7 +82,7 @@ impl OutputKind {
 
     /// Whether a file that begins with `head` is of this kind, even if it is truncated.
     fn matches(self, head: &str) -> bool {
-        let head = head.trim_start_matches('\u{feff}').trim_start();
+        let head = head.trim_start();
         let begins = |start: &str| head.starts_with(start) || start.starts_with(head);
         let first_key = || head.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
         match self {

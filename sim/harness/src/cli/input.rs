@@ -95,7 +95,7 @@ pub(super) fn plans_in(directory: &Path) -> Result<Vec<PathBuf>, Refused> {
         if path.is_dir() && !path.is_symlink() {
             plans.extend(plans_in(&path)?);
         } else if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
-            && !std::fs::read_to_string(&path).is_ok_and(|text| is_clearly_not_a_plan(&text))
+            && !text_files::read(&path).is_ok_and(|text| is_clearly_not_a_plan(&text))
         {
             plans.push(path);
         }
@@ -119,7 +119,7 @@ fn embeds_unsupported_system_file(systems: Systems, path: &Path) -> bool {
         crate::plan::read_file(text, "the plan", &Vocabulary::default(), |plan| Ok(plan.spot(KEY).is_some()))
     };
     let is_supported = systems.iter().any(|system| system.setup_keys.contains(&KEY));
-    !is_supported && std::fs::read_to_string(path).is_ok_and(|text| matches!(has_key(&text), Ok(true)))
+    !is_supported && text_files::read(path).is_ok_and(|text| matches!(has_key(&text), Ok(true)))
 }
 
 /// A parsed plan, with the hints and warnings to print about its text.
@@ -136,8 +136,8 @@ struct ParsedPlan<P> {
 fn read_plan<P>(path: &Path, parse: impl FnOnce(&str) -> Result<ParsedPlan<P>, PlanError>) -> Result<P, Refused> {
     let file = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|error| Refused(format!("cannot read the plan {file}: {error}")))?;
-    let refused = |error: PlanError| Refused(error.render(&file, &String::from_utf8_lossy(&bytes)));
-    let ParsedPlan { plan, old_names, remarks } = decode_utf8(&bytes).and_then(parse).map_err(refused)?;
+    let refused = |error: PlanError| Refused(error.render(&file, &text_files::decode_lossy(&bytes)));
+    let ParsedPlan { plan, old_names, remarks } = decode_utf8(&bytes).and_then(|text| parse(&text)).map_err(refused)?;
 
     let mut hinted = Vec::new();
     for (place, renamed) in old_names {

@@ -68,8 +68,8 @@ fn read_entry(systems: Systems, system: &AnySystem, file: &Path) -> Result<Known
     let Some(recorded) = plan.recorded.as_ref().filter(|recorded| recorded.class.is_violation()) else {
         return Err(refused("records no failure; name the plan that `shrink` or `fuzz` saved"));
     };
-    let text = std::fs::read_to_string(file).map_err(|error| refused(&format!("cannot be read: {error}")))?;
-    if !text.trim_start_matches('\u{feff}').lines().any(is_cause_comment) {
+    let text = text_files::read(file).map_err(|error| refused(&format!("cannot be read: {error}")))?;
+    if !text.lines().any(is_cause_comment) {
         return Err(refused("does not explain its failure; add a comment that begins with `# Cause:`"));
     }
     Ok(KnownEntry::exact(&recorded.fingerprint, plan.step_kinds()))

@@ -13,7 +13,7 @@ use crate::error::Refused;
 /// Reads a `.state` file, the JSON snapshot that a failed run saved.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Refused> {
     let name = path.display();
-    let text = fs::read_to_string(path).map_err(|error| Refused(format!("cannot read the state {name}: {error}")))?;
+    let text = text_files::read(path).map_err(|error| Refused(format!("cannot read the state {name}: {error}")))?;
     serde_json::from_str(&text).map_err(|error| {
         Refused(format!("{name} is not the state of a failure: {error}; name a file that `run` has written"))
     })

@@ -142,37 +142,10 @@ fn suggest_alternatives(word: &str, allowed: &[String]) -> String {
 pub fn nearest<'a>(word: &str, allowed: &'a [String]) -> Option<&'a str> {
     allowed
         .iter()
-        .map(|candidate| (edit_distance(word, candidate), candidate.as_str()))
+        .map(|candidate| (strsim::osa_distance(word, candidate), candidate.as_str()))
         .filter(|(distance, candidate)| *distance <= (candidate.len().max(word.len()) / 3).max(1))
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
-}
-
-/// Returns the number of typos that separate two words. Inserting, deleting or replacing a letter counts as one, and
-/// so does swapping two adjacent letters. It compares bytes, because names are ASCII.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let a = a.as_bytes();
-    let b = b.as_bytes();
-
-    // `rows[i][j]` is the distance between `a[..i]` and `b[..j]`.
-    let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];
-    for i in 1..=a.len() {
-        let mut row = vec![i];
-        for j in 1..=b.len() {
-            let by_replacing = rows[i - 1][j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            let by_deleting = rows[i - 1][j] + 1;
-            let by_inserting = row[j - 1] + 1;
-            let mut best = by_replacing.min(by_deleting).min(by_inserting);
-
-            let is_swap = i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1];
-            if is_swap {
-                best = best.min(rows[i - 2][j - 2] + 1);
-            }
-            row.push(best);
-        }
-        rows.push(row);
-    }
-    rows[a.len()][b.len()]
 }
 
 #[cfg(test)]

@@ -43,9 +43,9 @@ const REQUIRED_KEY_EXAMPLES: &[(&str, &str)] =
     &[("reenact", "reenact = 1"), ("scenario", "scenario = \"hand-written\""), ("seed", "seed = \"7\"")];
 
 impl<S: System> Plan<S> {
-    /// Parses a plan from the contents of a file, which must be UTF-8.
+    /// Parses a plan from the contents of a file.
     pub fn parse_bytes(bytes: &[u8], vocabulary: &Vocabulary) -> Result<Self, PlanError> {
-        Self::parse(decode_utf8(bytes)?, vocabulary)
+        Self::parse(&decode_utf8(bytes)?, vocabulary)
     }
 
     /// Parses a plan from its text. Every name in it must be in `vocabulary`, or be defined by the plan itself.
@@ -105,10 +105,10 @@ pub fn is_plan(text: &str) -> bool {
     read_file(text, "the file", &Vocabulary::default(), |file| Ok(file.spot("reenact").is_some())).unwrap_or(false)
 }
 
-/// Interprets the contents of a plan file as UTF-8. The error points at the first invalid byte.
-pub(crate) fn decode_utf8(bytes: &[u8]) -> Result<&str, PlanError> {
-    std::str::from_utf8(bytes).map_err(|error| {
-        let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
+/// Decodes the contents of a plan file. The error points at the first invalid byte.
+pub(crate) fn decode_utf8(bytes: &[u8]) -> Result<String, PlanError> {
+    text_files::decode(bytes).map_err(|error| {
+        let valid = String::from_utf8_lossy(&error.as_bytes()[..error.utf8_error().valid_up_to()]);
         PlanError::at(&valid, valid.len()..valid.len(), Problem::NotText)
     })
 }

@@ -5,11 +5,8 @@
 
 use std::borrow::Cow;
 
-/// Returns whether `c` is a Unicode space that TOML rejects: non-ASCII whitespace, a zero-width space, a word joiner or
-/// a byte order mark.
-fn is_special_space(c: char) -> bool {
-    (c.is_whitespace() && !c.is_ascii()) || matches!(c, '\u{200b}' | '\u{2060}' | '\u{feff}')
-}
+use text_files::is_special_space;
+use toml_parser::{Source, lexer::TokenKind};
 
 /// Replaces the Unicode spaces that TOML rejects with ASCII spaces, except inside strings and comments.
 ///
@@ -19,45 +16,17 @@ pub(crate) fn normalize(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
 
-    let mut normalized = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(c) = rest.chars().next() {
-        let token_len = match c {
-            '#' => rest.find('\n').unwrap_or(rest.len()),
-            '"' | '\'' => string_literal_len(rest, c),
-            _ => c.len_utf8(),
-        };
-        if is_special_space(c) {
-            normalized.extend(std::iter::repeat_n(' ', token_len));
-        } else {
-            normalized.push_str(&rest[..token_len]);
+    let blank = |c: char| if is_special_space(c) { " ".repeat(c.len_utf8()) } else { c.to_string() };
+    let blanked: String = text.chars().map(blank).collect();
+    let mut normalized = blanked.clone();
+    for token in Source::new(&blanked).lex() {
+        // Only strings have an encoding.
+        if token.kind().encoding().is_some() || token.kind() == TokenKind::Comment {
+            let span = token.span().start()..token.span().end();
+            normalized.replace_range(span.clone(), &text[span]);
         }
-        rest = &rest[token_len..];
     }
     Cow::Owned(normalized)
-}
-
-/// Returns the length in bytes of the TOML string at the start of `text`, including its quotes. `quote` is the first
-/// character of `text`.
-fn string_literal_len(text: &str, quote: char) -> usize {
-    let triple_quote = String::from_iter([quote; 3]);
-    let is_multi_line = text.starts_with(&triple_quote);
-    let delimiter = if is_multi_line { triple_quote.as_str() } else { &triple_quote[..1] };
-
-    let mut offset = delimiter.len();
-    while let Some(c) = text[offset..].chars().next() {
-        if text[offset..].starts_with(delimiter) {
-            return offset + delimiter.len();
-        }
-        match c {
-            // Skip the backslash and the character that it escapes.
-            '\\' if quote == '"' => offset += 1 + text[offset + 1..].chars().next().map_or(0, char::len_utf8),
-            // The string is unterminated. The TOML parser will report that.
-            '\n' if !is_multi_line => return offset,
-            _ => offset += c.len_utf8(),
-        }
-    }
-    text.len()
 }
 
 /// Returns a clearer message for a TOML syntax error at byte `error_offset`, if that line contains a typographic quote.

@@ -3,8 +3,6 @@
 //! This is for systems with a `survives` invariant, whose output only operations may change. Only the user knows how to
 //! restart the real server, so the script pauses at each fault, and asks the user to cause it.
 
-use std::path::Path;
-
 use harness::{
     Plan,
     called::word,
@@ -44,7 +42,7 @@ pub fn reproduction_script(plan: &Plan<Installed>) -> Vec<String> {
     // Define the shell functions that the steps use.
     let state_commands: Vec<String> = operator.states.iter().map(print_state_command).collect();
     script.push("export NODE=${NODE:-127.0.0.1}".to_owned());
-    script.push(format!("apply() {{ printf '%s\\n' \"$@\" | sh -c {}; }}", shell_quote(&table.apply)));
+    script.push(format!("apply() {{ printf '%s\\n' \"$@\" | sh -c {}; }}", word(&table.apply)));
     script.push(format!("state() {{ {{ {}; }} | sort; }}", state_commands.join("; ")));
     if plan.steps.iter().any(|step| is_manual(&step.action)) {
         script.push(r#"by_hand() { echo "$1, and then press Enter"; read -r _; }"#.to_owned());
@@ -79,12 +77,12 @@ fn step_commands(plan: &Plan<Installed>) -> Vec<String> {
                 commands.push(COMPARE_STATE.to_owned());
                 must_compare = false;
             }
-            let arguments: Vec<String> = operations.iter().map(|line| shell_quote(&line.0)).collect();
+            let arguments: Vec<String> = operations.iter().map(|line| word(&line.0)).collect();
             commands.push(format!("apply {}", arguments.join(" \\\n      ")));
             commands.push("state > before".to_owned());
             has_saved_state = true;
         } else if is_manual(&step.action) {
-            commands.push(format!("by_hand {}", shell_quote(&manual_instruction(&step.action))));
+            commands.push(format!("by_hand {}", word(&manual_instruction(&step.action))));
             must_compare = has_saved_state;
         }
     }
@@ -112,7 +110,7 @@ fn print_state_command(state: &StateInvariant) -> String {
         });
         sed_script += &format!("; /^{}$/d", regex.collect::<String>());
     }
-    format!("sh -c {} | sed {}", shell_quote(&state.invariant.command.text), shell_quote(&sed_script))
+    format!("sh -c {} | sed {}", word(&state.invariant.command.text), word(&sed_script))
 }
 
 /// Returns the instruction that asks the script's user to perform a step, such as "kill db and start it again".
@@ -129,9 +127,4 @@ fn manual_instruction(action: &Action) -> String {
             text
         }
     }
-}
-
-/// Quotes a text, if necessary, so that a shell reads it as a single word.
-fn shell_quote(text: &str) -> String {
-    word(Path::new(text))
 }

@@ -486,7 +486,7 @@ fn read_plan(
     reader: &mut Reader,
 ) -> anyhow::Result<Option<AnyPlan>> {
     let Some(bytes) = reader.read_bytes(path)? else { return Ok(None) };
-    let problem = match decode_utf8(&bytes).and_then(|text| systems.parse(text)) {
+    let problem = match decode_utf8(&bytes).and_then(|text| systems.parse(&text)) {
         Ok(plan) => match &plan.recorded {
             None => "the file is damaged: it has no recorded outcome".to_owned(),
             Some(recorded) if expected_fingerprint.is_some_and(|expected| expected != recorded.fingerprint) => {

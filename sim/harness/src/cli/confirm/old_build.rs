@@ -71,7 +71,7 @@ impl OldBuild {
 
 /// Adds a measured test to the `file` of the `saved` plan.
 pub fn record_test(saved: &AnyPlan, test: &MeasuredTest, file: &Path) -> anyhow::Result<()> {
-    let mut text = std::fs::read_to_string(file)?;
+    let mut text = text_files::read(file)?;
     saved.write_test(test, &mut text);
     output::hint(&if saved.system.typed.parse(saved.system, &text).is_err() {
         "the failure rate was not saved; delete the outdated `[recorded.test]` from the plan".to_owned()

@@ -68,8 +68,8 @@ impl BaselineArgs {
         let unusable = |reason: String| {
             Refused(format!("cannot use the baseline {}: {reason}\nwrite it with --update-baseline", path.display()))
         };
-        let text = std::fs::read_to_string(path).map_err(|error| unusable(error.to_string()))?;
-        let (system_name, shares) = FactShares::parse(text.trim_start_matches('\u{feff}')).map_err(unusable)?;
+        let text = text_files::read(path).map_err(|error| unusable(error.to_string()))?;
+        let (system_name, shares) = FactShares::parse(&text).map_err(unusable)?;
         if system_name == system.name {
             Ok(Baseline::Compare(shares))
         } else if is_explicit {
