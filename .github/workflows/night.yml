@@ -125,17 +125,15 @@ jobs:
         with: { cache: runtimes, micromamba: true }
       - run: ci/jobs/runtimes 10
 
-  # It includes the extra builds and the guides that test.yml may skip.
-  all-steps:
+  builds:
     runs-on: ubuntu-latest
     timeout-minutes: 100
     container: *debian
     steps:
       - uses: actions/checkout@v5
-        with: { fetch-depth: 0 }
       - uses: ./.github/actions/prepare
-        with: { cache: all-steps, micromamba: true }
-      - run: SKIP_NOTHING=1 ci/jobs/test 90
+        with: { cache: builds }
+      - run: ci/jobs/builds 2
 
   # If this job is green, the compiler in .github/actions/prepare can rise.
   newest-compiler:
@@ -144,10 +142,9 @@ jobs:
     container: *debian
     steps:
       - uses: actions/checkout@v5
-        with: { fetch-depth: 0 }
       - uses: ./.github/actions/prepare
         with: { cache: newest-compiler, compiler: stable, micromamba: true }
-      - run: SKIP_NOTHING=1 ci/jobs/test 90
+      - run: ci/jobs/test 90
 
   known-bugs:
     runs-on: ubuntu-latest

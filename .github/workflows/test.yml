@@ -1,4 +1,4 @@
-# Runs the tests and checks of this repository for each change. night.yml runs those that search many seeds.
+# Runs the tests and checks of this repository for each change. night.yml runs the searches and the extra builds.
 #
 # The container has the versions of the servers that FINDINGS.md names. It has a Docker engine of its own, which needs
 # `--privileged` and the control groups of the host. `--init` collects the processes whose parents have ended.
@@ -21,9 +21,6 @@ jobs:
       options: --privileged --cgroupns=host --init
     steps:
       - uses: actions/checkout@v5
-        with:
-          # The check of the interface reads the released commits.
-          fetch-depth: 0
       - uses: ./.github/actions/prepare
         with: { cache: test, micromamba: true }
       - run: ci/jobs/test 90

@@ -27,32 +27,38 @@ const STORE: &[&str] = &["madsim", "node", "raft", "scenarios", "sim"];
 /// The crates that simulate a machine know neither plans nor a command line.
 const NO_HARNESS: &[&str] = &["harness", "madsim", "node", "raft", "scenarios", "sim"];
 
-pub const CRATES: [Crate; 27] = [
+pub const CRATES: &[Crate] = &[
     Crate { folder: "failpoints", name: "failpoints", may_use: &[], never: &["madsim", "tokio"] },
     Crate { folder: "sim/seeds", name: "seeds", may_use: &[], never: NO_HARNESS },
+    Crate { folder: "sim/text-files", name: "text-files", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/disks", name: "disks", may_use: &["seeds"], never: NO_HARNESS },
     Crate { folder: "sim/env", name: "env", may_use: &["events", "failpoints"], never: &["madsim", "raft"] },
     Crate { folder: "sim/events", name: "events", may_use: &[], never: &["clap", "madsim", "raft", "tokio"] },
     Crate {
         folder: "sim/harness",
         name: "harness",
-        may_use: &["disks", "events", "failpoints", "histories", "seeds"],
+        may_use: &["disks", "events", "failpoints", "histories", "seeds", "text-files"],
         never: STORE,
     },
     Crate {
         folder: "sim/histories",
         name: "histories",
-        may_use: &[],
+        may_use: &["text-files"],
         never: &["clap", "madsim", "node", "raft", "scenarios", "sim"],
     },
     Crate { folder: "sim", name: "sim", may_use: &["disks", "env", "failpoints", "harness", "histories"], never: &[] },
     Crate {
         folder: "scenarios/installed",
         name: "installed",
-        may_use: &["compose", "failpoints", "functions", "harness", "histories", "images", "machine"],
+        may_use: &["compose", "failpoints", "functions", "harness", "histories", "images", "machine", "text-files"],
         never: STORE,
     },
-    Crate { folder: "scenarios/installed/compose", name: "compose", may_use: &["seeds"], never: NO_HARNESS },
+    Crate {
+        folder: "scenarios/installed/compose",
+        name: "compose",
+        may_use: &["seeds", "text-files"],
+        never: NO_HARNESS,
+    },
     Crate { folder: "scenarios/installed/images", name: "images", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/functions", name: "functions", may_use: &["events"], never: NO_HARNESS },
     Crate { folder: "sim/shim", name: "shim", may_use: &[], never: NO_HARNESS },
@@ -68,11 +74,10 @@ pub const CRATES: [Crate; 27] = [
         may_use: &["failpoints", "harness", "machine"],
         never: STORE,
     },
-    Crate { folder: "scenarios/storage/linux", name: "linux", may_use: &["machine", "storage"], never: STORE },
     Crate {
         folder: "scenarios/storage/adapters",
         name: "adapters",
-        may_use: &["harness", "linux", "storage"],
+        may_use: &["harness", "storage"],
         never: &["madsim", "node", "scenarios", "sim"],
     },
     Crate {
@@ -104,8 +109,6 @@ pub const CRATES: [Crate; 27] = [
     Crate { folder: "scenarios/raft-kv", name: "raft-kv", may_use: &["env", "failpoints", "sim"], never: &["node"] },
     Crate { folder: "scenarios/reenact", name: "reenact", may_use: &["harness", "installed", "scenarios"], never: &[] },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },
-    Crate { folder: "ci/interface", name: "interface", may_use: &[], never: &["madsim"] },
-    Crate { folder: "ci/mutator", name: "mutator", may_use: &[], never: &["madsim"] },
 ];
 
 /// Names that some files must not use.
@@ -121,7 +124,7 @@ struct NameRule {
     remedy: &'static str,
 }
 
-const NAME_RULES: [NameRule; 11] = [
+const NAME_RULES: &[NameRule] = &[
     NameRule {
         files: &["sim/harness/src/"],
         except: &["sim/harness/src/cli"],
@@ -186,7 +189,8 @@ const NAME_RULES: [NameRule; 11] = [
     },
     NameRule {
         files: &["scenarios/", "sim/src/", "sim/examples/"],
-        except: &[],
+        // It only removes the colours from a program's output.
+        except: &["scenarios/installed/src/runners/report.rs"],
         names: &["anstream", "comfy_table", "indicatif"],
         anywhere: false,
         remedy: "use `harness::cli::output`, which prints all tables and progress",

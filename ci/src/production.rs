@@ -4,56 +4,29 @@
 //! target directory, so that the two builds do not overwrite each other. It then searches the binary for the names of
 //! all failpoints and defects. It reads those names from the sources, which saves a second build to list them.
 
-use std::fs;
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::{fs, process::Command};
 
-use anyhow::Context;
-
-use crate::cargo;
 use crate::tokens::{Kind, Token, tokens};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, root};
 
-/// The target directory of production builds.
-pub const TARGET: &str = "target/production";
+#[test]
+#[ignore = "night: it builds the production binary"]
+fn the_production_binary_contains_no_failpoint_and_no_defect() {
+    let build = "build --release -p node --target-dir target/production --config ci/production.toml";
+    let status = Command::new(env!("CARGO")).args(build.split(' ')).current_dir(root()).status();
+    assert!(status.expect("cargo starts").success(), "`cargo {build}` fails");
+    let program = root().join("target/production/release/reenact-node");
+    let version = Command::new(&program).arg("--version").output().expect("the binary starts");
+    assert!(String::from_utf8_lossy(&version.stdout).contains("points: absent"), "{version:?}");
 
-/// The option for a cheaper build.
-pub const QUICK: &str = "--config=ci/production.toml";
-
-const PROGRAM: &str = "target/production/release/reenact-node";
-
-/// Builds the production program and returns its problems, one line each.
-pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
-    if !build(root)? {
-        return Ok(vec!["the production build failed; remedy: run the command above".to_owned()]);
-    }
-    let program = root.join(PROGRAM);
-    let output = Command::new(&program).arg("--version").stdin(Stdio::null()).output();
-    let output = output.with_context(|| format!("run {PROGRAM} --version"))?;
-    let version = String::from_utf8_lossy(&output.stdout);
-    let mut problems = Vec::new();
-    if !version.contains("points: absent") {
-        problems.push(format!("{PROGRAM} --version prints `{}` without `points: absent`", version.trim()));
-    }
-    let bytes = fs::read(&program).with_context(|| format!("read {PROGRAM}"))?;
-    let workspace = Workspace::read(root)?;
+    let workspace = Workspace::read();
     let node = workspace.rust_files().filter(|file| file.path.starts_with("node/") && file.path.contains("/src/"));
     let tables = node.filter(|file| file.text.contains("sites!") || file.text.contains("defects!"));
-    let names: Vec<String> = tables.flat_map(|file| declared_names(&file.text)).collect();
-    if names.is_empty() {
-        problems.push("found no failpoints and defects in node; remedy: correct ci/src/production.rs".to_owned());
-    }
-    println!("searching {PROGRAM} for {} names of failpoints and defects", names.len());
-    for name in names.iter().filter(|name| contains(&bytes, name.as_bytes())) {
-        problems
-            .push(format!("{PROGRAM} contains `{name}`; remedy: use the name only in `sites!`, `defects!` and tests"));
-    }
-    Ok(problems)
-}
-
-/// Builds the production program, and returns whether that has worked.
-pub fn build(root: &Path) -> anyhow::Result<bool> {
-    cargo::succeeds(root, &["build", "--release", "-p", "node", "--target-dir", TARGET, QUICK])
+    let mut names: Vec<String> = tables.flat_map(|file| declared_names(&file.text)).collect();
+    assert!(!names.is_empty(), "found no failpoints and defects in `node`");
+    let bytes = fs::read(&program).expect("the binary is readable");
+    names.retain(|name| memchr::memmem::find(&bytes, name.as_bytes()).is_some());
+    assert!(names.is_empty(), "the binary contains {names:?}; use a name only in `sites!`, `defects!` and tests");
 }
 
 /// Returns the names in the tables `sites!` (`NAME: Async = "…"`) and `defects!`
@@ -69,18 +42,6 @@ fn declared_names(text: &str) -> Vec<String> {
         _ => None,
     };
     tokens(text).windows(4).filter_map(name).collect()
-}
-
-fn contains(bytes: &[u8], name: &[u8]) -> bool {
-    let Some(first) = name.first() else { return false };
-    let mut rest = bytes;
-    while let Some(at) = rest.iter().position(|byte| byte == first) {
-        if rest[at..].starts_with(name) {
-            return true;
-        }
-        rest = &rest[at + 1..];
-    }
-    false
 }
 
 #[cfg(test)]
@@ -108,14 +69,5 @@ mod tests {
             const OTHER: &str = "other";
         "#;
         assert_eq!(declared_names(text), ["snapshot-before-build", "snapshot-on-list", "tikv-18030"]);
-    }
-
-    #[test]
-    fn a_name_is_found_at_every_position() {
-        assert!(contains(b"aab", b"ab"));
-        assert!(contains(b"ab", b"ab"));
-        assert!(!contains(b"aba", b"abb"));
-        assert!(!contains(b"a", b"ab"));
-        assert!(!contains(b"", b"ab"));
     }
 }

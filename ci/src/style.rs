@@ -18,7 +18,7 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 /// The files that may have global state: programs, and code that changes the whole process, such as
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` and
 /// `sharing.rs` keep results that are the same whichever run has made them.
-const GLOBAL_STATE: [&str; 27] = [
+const GLOBAL_STATE: &[&str] = &[
     "sim/src/cluster/commands.rs",
     "sim/src/cluster/system.rs",
     "sim/src/allocator.rs",
@@ -122,7 +122,7 @@ fn ignored_tests(file: &File) -> Vec<Finding> {
     }
     let tokens = tokens(&file.text);
     let ignore = [Kind::Punctuation('#'), Kind::Punctuation('['), Kind::Ident("ignore")];
-    let has_tier = |reason: &str| reason.starts_with("slow: ") || reason.starts_with(crate::night::REASON);
+    let has_tier = |reason: &str| reason.starts_with("slow: ") || reason.starts_with("night: ");
     let is_slow = |token: &Token<'_>| matches!(token.kind, Kind::Literal(reason) if has_tier(reason));
     let is_ignored = |window: &&[Token<'_>]| window[..3].iter().map(|token| &token.kind).eq(&ignore);
     let found = tokens.windows(5).filter(is_ignored).filter(|window| !is_slow(&window[4]));

@@ -1,7 +1,7 @@
 //! Splits a Rust source file into a flat list of tokens, using `proc-macro2`.
 //!
 //! The rules work on tokens because they also look inside macro bodies, which `syn` does not parse. Besides, `syn`
-//! would take longer to compile and run than all the quick source checks together.
+//! would take longer to compile and run than all the rules together.
 
 use std::ops::Range;
 
@@ -29,7 +29,7 @@ pub struct Token<'a> {
 
 /// Returns the tokens of a source, without its comments.
 ///
-/// A source with unbalanced brackets or quotes has no tokens. The steps `format` and `build` report it.
+/// A source with unbalanced brackets or quotes has no tokens. The compiler reports it.
 pub fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut tokens = Vec::new();
     flatten(text.parse().unwrap_or_default(), text, &mut tokens);

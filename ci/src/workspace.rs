@@ -5,8 +5,6 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::Context;
-
 /// The top-level folders that contain crates.
 const FOLDERS: [&str; 5] = ["ci", "failpoints", "node", "scenarios", "sim"];
 
@@ -18,31 +16,33 @@ pub struct File {
 }
 
 impl File {
-    pub fn read(root: &Path, path: String) -> anyhow::Result<Self> {
-        let text = fs::read_to_string(root.join(&path)).with_context(|| format!("read {path}"))?;
-        Ok(Self { path, text })
+    fn read(path: String) -> Self {
+        let text = fs::read_to_string(root().join(&path)).unwrap_or_else(|error| panic!("cannot read {path}: {error}"));
+        Self { path, text }
     }
 }
 
+pub fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in the workspace")
+}
+
 /// `Cargo.lock`, and all `.rs` files and manifests of the workspace's crates, ordered by path.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Workspace {
     files: Vec<File>,
 }
 
 impl Workspace {
-    pub fn read(root: &Path) -> anyhow::Result<Self> {
-        let mut workspace = Self::default();
-        workspace.files.push(File::read(root, "Cargo.lock".to_owned())?);
+    pub fn read() -> Self {
+        let mut workspace = Self { files: vec![File::read("Cargo.lock".to_owned())] };
         for folder in FOLDERS {
-            workspace.read_folder(root, folder)?;
+            workspace.read_folder(folder);
         }
         workspace.files.sort_by(|one, two| one.path.cmp(&two.path));
-        Ok(workspace)
+        workspace
     }
 
     /// Makes a workspace of pairs of a path and a text.
-    #[cfg(test)]
     pub fn of(files: &[(&str, &str)]) -> Self {
         let file = |(path, text): &(&str, &str)| File { path: (*path).to_owned(), text: (*text).to_owned() };
         Self { files: files.iter().map(file).collect() }
@@ -61,19 +61,17 @@ impl Workspace {
         self.files.iter().find(|file| file.path == "Cargo.lock")
     }
 
-    fn read_folder(&mut self, root: &Path, folder: &str) -> anyhow::Result<()> {
-        let entries = fs::read_dir(root.join(folder)).with_context(|| format!("list {folder}"))?;
-        for entry in entries {
-            let entry = entry.with_context(|| format!("list {folder}"))?;
+    fn read_folder(&mut self, folder: &str) {
+        for entry in fs::read_dir(root().join(folder)).unwrap_or_else(|error| panic!("cannot list {folder}: {error}")) {
+            let entry = entry.expect("the directory is readable");
             let path = format!("{folder}/{}", entry.file_name().to_string_lossy());
-            if entry.file_type().with_context(|| format!("read the type of {path}"))?.is_dir() {
+            if entry.file_type().expect("the entry exists").is_dir() {
                 if !path.ends_with("/target") {
-                    self.read_folder(root, &path)?;
+                    self.read_folder(&path);
                 }
             } else if path.ends_with(".rs") || path.ends_with("/Cargo.toml") {
-                self.files.push(File::read(root, path)?);
+                self.files.push(File::read(path));
             }
         }
-        Ok(())
     }
 }

@@ -1,8 +1,7 @@
 //! Builds and runs programs that users might write, in an empty directory outside this repository.
 //!
-//! CI compiles them against the libraries that the workspace already built. The nightly workflow builds them as users
-//! do, with cargo's default profile and the newest dependencies. That takes minutes, and can start failing without a
-//! new commit.
+//! The guides' programs are compiled against the libraries that the workspace has built, if those suffice. The nightly
+//! tests build them as users do, with the newest dependencies, which can start failing without a new commit.
 
 #[path = "outside/libraries.rs"]
 mod libraries;
@@ -14,13 +13,8 @@ use std::{
 };
 
 /// The folders of the crates that other systems depend on.
-const CRATES: [(&str, &str); 5] = [
-    ("env", "sim/env"),
-    ("failpoints", "failpoints"),
-    ("harness", "sim/harness"),
-    ("linux", "scenarios/storage/linux"),
-    ("sim", "sim"),
-];
+const CRATES: [(&str, &str); 4] =
+    [("env", "sim/env"), ("failpoints", "failpoints"), ("sim", "sim"), ("storage", "scenarios/storage")];
 
 /// The address of this repository in the guide.
 const ADDRESS: &str = "git = \"URL\"";
@@ -66,17 +60,6 @@ impl Outside {
         Self(tempfile::tempdir().expect("a temporary folder"), build)
     }
 
-    /// A program with the dependencies and the flags that the guide of 0.7.0 describes.
-    fn released(name: &str, program: &str, build: Build) -> Self {
-        let outside = Self::new(build);
-        let crates = ["env", "harness", "sim"].map(|name| format!("{name} = {{ {ADDRESS} }}\n")).concat();
-        outside
-            .write("Cargo.toml", &format!("[package]\nname = {name:?}\nedition = \"2024\"\n[dependencies]\n{crates}"));
-        outside.write(".cargo/config.toml", "[build]\nrustflags = [\"--cfg\", \"madsim\"]\n");
-        outside.write("src/main.rs", program);
-        outside
-    }
-
     /// Writes a file. Crates of this repository come from here and not from the network.
     fn write(&self, path: &str, text: &str) {
         let mut text = text.to_owned();
@@ -87,24 +70,6 @@ impl Outside {
         let path = self.0.path().join(path);
         fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("the folder is writable");
         fs::write(path, text).expect("the folder is writable");
-    }
-
-    /// Returns the command that runs the program as it is now.
-    fn program(&self) -> &'static str {
-        if self.1 == Build::Cargo {
-            return "cargo run --";
-        }
-        libraries::compile(self.0.path(), &["src/main.rs", "-o", "program"]);
-        "./program"
-    }
-
-    /// Returns the command that runs the tests in `tests/paths.rs`.
-    fn tests(&self) -> &'static str {
-        if self.1 == Build::Cargo {
-            return "cargo test --test paths";
-        }
-        libraries::compile(self.0.path(), &["--test", "tests/paths.rs", "-o", "paths"]);
-        "./paths"
     }
 
     /// Returns the commands `cargo sim` and `cargo reenact` for the library `name`.
@@ -144,42 +109,40 @@ fn the_server_of_the_guide_has_the_bug_that_the_guide_shows() {
 }
 
 #[test]
-fn the_counter_of_the_released_guide_runs_unchanged() {
-    counter(Build::Workspace);
-}
-
-#[test]
-fn a_program_for_the_first_release_runs_unchanged() {
-    tickets(Build::Workspace);
-}
-
-#[test]
-fn the_paths_of_the_crate_linux_work_as_released() {
-    paths(&adapter(Build::Workspace));
-}
-
-#[test]
 #[ignore = "night: it compiles the newest dependencies"]
-fn cargo_builds_the_programs_of_the_guides_and_of_the_first_release() {
+fn cargo_builds_the_server_of_the_guide() {
     server(Build::Cargo);
-    counter(Build::Cargo);
-    tickets(Build::Cargo);
+}
+
+#[test]
+#[ignore = "slow: it compiles hyper and madsim-tokio"]
+fn the_tokio_service_of_the_guide_prints_what_the_guide_shows() {
+    let outside = Outside::new(Build::Cargo);
+    outside.write("Cargo.lock", include_str!("../../Cargo.lock"));
+    tokio_service(&outside, "CARGO_PROFILE_SIM_OPT_LEVEL=0");
 }
 
 #[test]
 #[ignore = "night: it compiles the newest dependencies"]
 fn cargo_builds_the_tokio_service_of_the_guide() {
-    let (outside, first) = (Outside::new(Build::Cargo), guide());
+    let outside = Outside::new(Build::Cargo);
+    tokio_service(&outside, "");
+    outside.shell("cargo check", 0);
+}
+
+/// `settings` are variables for cargo.
+fn tokio_service(outside: &Outside, settings: &str) {
+    let first = guide();
     let page = fs::read_to_string(repository().join("docs/tokio.md")).expect("the repository has this page");
     let aliases = files(&first).filter(|(path, _)| path.starts_with(".cargo"));
     aliases.chain(files(&page)).for_each(|(path, text)| outside.write(path, text));
     let command = "cargo reenact run --seeds 1..50";
-    assert_shows(&page, command, &outside.shell(command, 0));
-    outside.shell("cargo reenact determinism --seeds 1..20 && cargo check", 0);
+    assert_shows(&page, command, &outside.shell(&format!("{settings} {command}"), 0));
+    outside.shell(&format!("{settings} cargo reenact determinism --seeds 1..20"), 0);
 
     let (_, program) = files(&page).find(|(path, _)| *path == "src/lib.rs").expect("the page has a server");
     outside.write("src/lib.rs", &program.replace("        disk.sync_dir(\"\").await?;\n", ""));
-    assert!(outside.shell("cargo sim", 101).contains("linearizable/no-order"));
+    assert!(outside.shell(&format!("{settings} cargo sim"), 101).contains("linearizable/no-order"));
 }
 
 #[test]
@@ -195,14 +158,15 @@ fn cargo_builds_a_copy_of_the_example_for_simulation_and_for_production() {
 
 #[test]
 #[ignore = "night: it compiles the newest dependencies"]
-fn cargo_builds_a_released_adapter_that_finds_the_bugs_of_sled() {
+fn cargo_builds_the_adapter_of_the_guide_that_finds_the_bugs_of_sled() {
     let outside = adapter(Build::Cargo);
-    outside.write("src/main.rs", include_str!("outside/sled.rs"));
+    let page = fs::read_to_string(repository().join("docs/storage.md")).expect("the repository has this page");
+    let program = page.split("```").find_map(|block| block.strip_prefix("rust\n"));
+    outside.write("src/main.rs", program.expect("the page has an adapter"));
     for (scenario, failure) in [("kill", "Read corrupted data"), ("ext4", "were acknowledged, but only")] {
         let found = outside.shell(&format!("cargo run -- run {scenario} --seeds 1..8"), 1);
         assert!(found.contains(failure), "{found}");
     }
-    paths(&outside);
 }
 
 fn server(build: Build) {
@@ -225,20 +189,6 @@ fn server(build: Build) {
     outside.shell(&format!("{reenact} replay --present regressions"), 0);
 }
 
-fn counter(build: Build) {
-    let program = include_str!("outside/counter.rs");
-    let outside = Outside::released("counter", program, build);
-    let found = outside.shell(&format!("{} run", outside.program()), 1);
-    assert!(found.contains("Expected: each read returns at least the last confirmed total."), "{found}");
-    assert_commands_work(&outside, &found, "nothing-lost");
-
-    outside.write("src/main.rs", &program.replace("QUORUM: usize = 1", "QUORUM: usize = 2"));
-    outside.write("plan.toml", include_str!("outside/counter.toml"));
-    let command = outside.program();
-    outside.shell(&format!("{command} run --seeds 1..30"), 0);
-    outside.shell(&format!("{command} replay plan.toml"), 0);
-}
-
 /// Checks that a command has printed the lines that a page shows for it.
 fn assert_shows(page: &str, command: &str, output: &str) {
     let (_, rest) = page.split_once(&format!("$ {command}\n")).expect("the page has the command");
@@ -256,23 +206,19 @@ fn assert_commands_work(outside: &Outside, report: &str, checker: &str) {
     }
 }
 
-fn tickets(build: Build) {
-    let outside = Outside::released("tickets", include_str!("outside/tickets.rs"), build);
-    let run = outside.shell(&format!("{} run --seeds 1..50", outside.program()), 0);
-    assert!(run.contains("50"), "{run}");
-}
-
 /// Returns a crate with the dependencies of an adapter for sled.
 fn adapter(build: Build) -> Outside {
     let outside = Outside::new(build);
     let package = "[package]\nname = \"adapter\"\nedition = \"2024\"\n";
-    outside.write("Cargo.toml", &format!("{package}[dependencies]\nlinux = {{ {ADDRESS} }}\nsled = \"0.34\"\n"));
+    outside.write("Cargo.toml", &format!("{package}[dependencies]\nstorage = {{ {ADDRESS} }}\nsled = \"0.34\"\n"));
     outside
 }
 
-fn paths(outside: &Outside) {
-    outside.write("tests/paths.rs", include_str!("outside/paths.rs"));
-    // The store of the macro `test!` keeps nothing.
-    let tests = outside.shell(outside.tests(), 101);
-    assert!(tests.contains("1 passed; 1 failed") && tests.contains("were acknowledged"), "{tests}");
+#[test]
+fn the_test_macro_fails_for_a_store_that_keeps_nothing() {
+    let outside = adapter(Build::Workspace);
+    outside.write("tests/forgetful.rs", include_str!("outside/forgetful.rs"));
+    libraries::compile(outside.0.path(), &["--test", "tests/forgetful.rs", "-o", "forgetful"]);
+    let tests = outside.shell("./forgetful", 101);
+    assert!(tests.contains("0 passed; 1 failed") && tests.contains("were acknowledged"), "{tests}");
 }

@@ -2,7 +2,7 @@
 //!
 //! The tests keep the facts of the clusters in `tmp/*.jsonl` of the target directory, so that
 //! `reenact check` can check them. A build with failpoints refuses to serve, so it does not have
-//! these tests. `cargo check-all check --only production-tests` runs them.
+//! these tests. `ci/jobs/builds` runs them.
 
 #![cfg(not(feature = "points"))]
 

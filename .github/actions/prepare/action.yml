@@ -8,8 +8,8 @@ inputs:
     required: true
   compiler:
     description: >-
-      The release of Rust. It is fixed, because each new lint is an error, and because the step `interface` reads an
-      unstable format of rustdoc. The nightly job `newest-compiler` says whether it can rise.
+      The release of Rust. It is fixed, because each new lint is an error. The nightly job `newest-compiler` says whether
+      it can rise.
     default: 1.95.0
   micromamba:
     description: Whether the job needs micromamba

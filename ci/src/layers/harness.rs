@@ -8,10 +8,10 @@ use crate::workspace::Workspace;
 const SOURCES: &str = "sim/harness/src/";
 
 /// The layers from top to bottom. All other modules form the lowest one.
-const LAYERS: [&str; 5] = ["cli", "campaign", "questions", "experiment", "pool"];
+const LAYERS: &[&str] = &["cli", "campaign", "questions", "experiment", "pool"];
 
 /// The modules that belong to a layer, but keep their released paths. `counter` has the `main` of a test program.
-const ELSEWHERE: [(&str, &str); 2] = [("counter", "cli"), ("losses", "questions")];
+const ELSEWHERE: &[(&str, &str)] = &[("counter", "cli"), ("losses", "questions")];
 
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -11,8 +11,7 @@ use crate::workspace::{File, Workspace};
 const SOURCES: &str = "scenarios/installed/src/";
 
 /// The layers from top to bottom. A file belongs to the longest one that begins its path.
-const LAYERS: [&str; 19] = [
-    "released",
+const LAYERS: &[&str] = &[
     "commands",
     "system",
     "search",
@@ -34,7 +33,7 @@ const LAYERS: [&str; 19] = [
 ];
 
 /// The modules without a layer: the released paths, and programs.
-const EXEMPT: [&str; 3] = ["lib", "description", "bin"];
+const EXEMPT: &[&str] = &["lib", "description", "bin"];
 
 /// The structs of a run that all parts share.
 const SHARED: [&str; 2] = ["World", "Core"];

@@ -12,7 +12,7 @@ pub fn compile(directory: &Path, arguments: &[&str]) {
     let manifest: toml::Table = manifest.parse().expect("the manifest is TOML");
     let mut rustc = Command::new("rustc");
     rustc.args(["--edition=2024", "--cfg=madsim"]).args(arguments).current_dir(directory);
-    rustc.arg("-L").arg(repository().join("target/sim/deps"));
+    rustc.arg("-L").arg(std::env::current_exe().expect("the test has a file").with_file_name(""));
     let of_simulations = manifest.get("target").map(|target| &target["cfg(madsim)"]["dev-dependencies"]);
     let is_named =
         |name: &str| of_simulations.iter().chain([&&manifest["dependencies"]]).any(|it| it.get(name).is_some());
@@ -27,7 +27,7 @@ pub fn compile(directory: &Path, arguments: &[&str]) {
 fn built() -> Vec<(String, String)> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["build", "--profile=sim", "--no-default-features", "--lib", "--message-format=json"]);
-    let output = cargo.args(["-p", "reenact", "-p", "scenarios", "-p", "linux"]).current_dir(repository()).output();
+    let output = cargo.args(["-p", "reenact", "-p", "scenarios", "-p", "storage"]).current_dir(repository()).output();
     let output = output.expect("cargo starts");
     assert!(output.status.success(), "{cargo:?} fails:\n{}", String::from_utf8_lossy(&output.stderr));
     let library = |line: &str| {

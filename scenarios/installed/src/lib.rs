@@ -9,7 +9,7 @@
 //!                                          +--> events --checkers--> verdict
 //! ```
 //!
-//! Each layer imports only from those below it, which the `layers` step of `cargo check-all check` enforces.
+//! Each layer imports only from those below it, which a test in `ci` enforces.
 //!
 //! | layer | contents |
 //! |---|---|

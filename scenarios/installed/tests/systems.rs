@@ -156,6 +156,7 @@ fn no_known_failure_switches_off_a_check() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn redis_keeps_acknowledged_writes() {
     System::safe("redis").without_recordings().keeps_writes("faults --seed 1");
 }
@@ -167,12 +168,14 @@ fn redis_keeps_acknowledged_writes_through_its_procedures() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn redis_without_syncs_loses_a_write() {
     let broken = System::safe("redis").with("node.redis.count = 1\nnode.redis.command = '$ORIGINAL --appendfsync no'");
     broken.with("remove = ['workload.log']").without_recordings().loses_a_write("faults --seeds 1..8");
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn random_commands_pass_on_redis_and_a_changed_log_fails() {
     let sound = System::new("redis-commands.toml").with("node.redis.count = 2\nchoices.PREAMBLE = 'no'");
     let operations = r#"['HSET h a 1 b @900*x', 'LUA ; SADD s 70000 ; PEXPIREAT s @ms+90000', 'XADD x 1-1 f \x00']"#;
@@ -185,12 +188,14 @@ fn random_commands_pass_on_redis_and_a_changed_log_fails() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn the_generator_learns_from_redis_and_its_commands_change_the_state() {
     let system = System::new("redis-commands.toml").with("node.redis.count = 1\nrun.known = 'survives/*/data: stream'");
     expect(&mut system.run("rewrite-log --seed 1"), 0, &["`survives` checked"]);
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn random_requests_pass_on_etcd_and_a_lost_role_fails() {
     let sound = System::new("etcd-requests.toml").with("node.etcd.count = 1\nchoices.AUTH = 'off'");
     expect(&mut sound.run("defragment --seed 1"), 0, &["`survives` checked"]);
@@ -235,16 +240,19 @@ fn sentinels_replace_a_lost_primary() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn memcached_is_linearizable() {
     System::new("memcached.toml").passes("--seeds 1..4");
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn nginx_returns_whole_pages() {
     System::new("nginx.toml").passes("--seed 1");
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn etcd_keeps_all_its_guarantees_without_snapshots() {
     System::safe("etcd").without_recordings().keeps_writes("faults --seed 1");
 }
@@ -262,6 +270,7 @@ fn etcd_is_linearizable_with_snapshots_and_compactions() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn etcd_that_forgets_its_data_loses_a_write() {
     let broken =
         System::safe("etcd.snapshots").with("node.etcd.count = 1\nnode.etcd.command = 'rm -rf data; $ORIGINAL'");
@@ -289,6 +298,7 @@ sh "$0" debian-etcd 999 /usr/bin/etcd /usr/bin/etcdctl
 "#;
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn the_compose_file_of_etcd_is_linearizable() {
     let (system, image) = (System::new("etcd.yaml"), tempfile::tempdir().expect("a directory can be made"));
     let script = crate_directory().join("tests/programs/save-image.sh");
@@ -299,6 +309,7 @@ fn the_compose_file_of_etcd_is_linearizable() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn nats_keeps_writes_through_kills() {
     let system = System::safe("nats.single").without_recordings();
     expect(&mut system.run("faults --seed 1"), 0, &["`acknowledged` checked"]);
@@ -311,11 +322,13 @@ fn nats_keeps_writes_through_its_procedures() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn nats_replicas_agree_after_leader_changes() {
     System::safe("nats").without_recordings().keeps_writes("step-down --seed 1");
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn nats_that_forgets_its_messages_loses_a_write() {
     let broken =
         System::safe("nats.single").with("node.nats.command = 'rm -rf data/jetstream/*/streams/S/msgs; $ORIGINAL'");
@@ -323,6 +336,7 @@ fn nats_that_forgets_its_messages_loses_a_write() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn nats_must_keep_the_stream_of_an_interrupted_command() {
     let broken = System::safe("nats.single").with("run.recovery = '10s'");
     let broken = broken.with("node.nats.command = 'rm -rf data/jetstream/*/streams/T*/msgs; $ORIGINAL'");
@@ -334,11 +348,13 @@ fn nats_must_keep_the_stream_of_an_interrupted_command() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn zookeeper_keeps_writes_without_power_losses() {
     System::safe("zookeeper").without_recordings().keeps_writes("faults --seed 1");
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn postgres_and_its_standby_agree() {
     System::safe("postgres").without_recordings().keeps_writes("faults --seed 1");
 }
@@ -361,18 +377,15 @@ fn the_transactions_of_postgres_are_serializable() {
     System::new("postgres-transactions.toml").passes("--seed 1");
 }
 
-/// The step `production-system` runs this module, after the step `production` has built the program.
-mod production {
-    use super::*;
-
-    #[test]
-    fn the_production_program_keeps_acknowledged_writes() {
-        let (system, program) =
-            (System::new("store.toml"), repository().join("target/production/release/reenact-node"));
-        assert!(program.is_file(), "build it first: `cargo check-all check --only production`");
-        fs::copy(program, system.path("reenact-node")).expect("the directory is writable");
-        system.passes("--seed 1");
-    }
+#[test]
+#[ignore = "night: it builds the production binary"]
+fn the_production_binary_keeps_acknowledged_writes() {
+    let build = "build --release -p node --target-dir target/production --config ci/production.toml";
+    expect(Command::new(env!("CARGO")).args(build.split(' ')).current_dir(repository()), 0, &[]);
+    let system = System::new("store.toml");
+    let program = repository().join("target/production/release/reenact-node");
+    fs::copy(program, system.path("reenact-node")).expect("the directory is writable");
+    system.passes("--seed 1");
 }
 
 /// Repeats a finding. It must fail, and its output must have the text of each line `# Shows:` of the plan.
@@ -487,6 +500,7 @@ fn a_follower_of_etcd_still_cannot_promote() {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn redis_still_never_starts_again() {
     finds("redis-never-starts-again.toml");
 }

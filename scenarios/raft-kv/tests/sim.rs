@@ -1,5 +1,7 @@
 //! Simulates the store. Run it with `cargo sim`.
 
+#![cfg(madsim)]
+
 use std::{collections::BTreeMap, time::Duration};
 
 use raft_kv::{Client, Config, Fact, Release};

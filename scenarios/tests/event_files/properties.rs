@@ -180,7 +180,7 @@ fn histories() -> impl Strategy<Value = Vec<Timed>> {
 }
 
 proptest! {
-    // The step `more-seeds` of `cargo check-all` sets the variable PROPTEST_CASES, which replaces this number.
+    // `ci/jobs/searches` sets the variable PROPTEST_CASES, which replaces this number.
     #![proptest_config(ProptestConfig { cases: 5_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]

@@ -1,7 +1,7 @@
 //! Compares the verdicts with the known answers of public histories.
 //!
 //! The histories are not in this repository. `ci/fetch-histories` downloads them, and `ci/answers` says where they come
-//! from. The `histories` CI step runs this test.
+//! from.
 
 use std::{
     fs::File,
@@ -32,6 +32,7 @@ fn answers(variable: &str, default: &str) -> (PathBuf, String) {
 const SETTINGS: Settings = Settings { budget: 10_000_000, initial: None };
 
 #[test]
+#[ignore = "slow: it needs the public histories"]
 fn the_verdicts_agree_with_the_known_answers() {
     let (folder, answers) = answers("REENACT_HISTORIES", "../shared/histories");
     for answer in answers.lines() {
@@ -85,6 +86,7 @@ fn judged(path: &Path, model: &str) -> (&'static str, Vec<&'static str>) {
 }
 
 #[test]
+#[ignore = "slow: it needs the public histories"]
 fn the_verdicts_and_anomalies_agree_with_those_of_jepsen_and_elle() {
     let (folder, answers) = answers("REENACT_TRANSACTIONS", "../shared/transactions");
     let mut wrong = Vec::new();

@@ -37,7 +37,7 @@ fn redis_fails_in_the_same_way_on_disguised_computers() {
 
 /// It takes several minutes, so only `ci/jobs/hosts` runs it. `REENACT_FINDINGS` limits the number of findings.
 #[test]
-#[ignore = "slow: it needs servers"]
+#[ignore = "night: it replays all findings"]
 fn nightly_all_findings_fail_in_the_same_way_everywhere() {
     let place = place();
     let image = Image::new(&place, &[]);

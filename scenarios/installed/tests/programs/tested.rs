@@ -6,8 +6,8 @@ use std::{ffi::OsStr, path::PathBuf, process::Command};
 const INHERITED: [&str; 8] =
     ["PATH", "HOME", "CARGO_HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN", "PYENV_ROOT", "PYENV_VERSION", "DOCKER_HOST"];
 
-/// The program of `cargo reenact`, if `cargo check-all check` names it. Otherwise the program of this crate, which has
-/// the same commands and builds sooner.
+/// The program of `cargo reenact`, if `.ci/run` names it. Otherwise the program of this crate, which has the same
+/// commands, and which cargo keeps up to date.
 pub fn program() -> PathBuf {
     std::env::var_os("REENACT_TESTED_PROGRAM").map_or(env!("CARGO_BIN_EXE_installed").into(), PathBuf::from)
 }

@@ -1,7 +1,4 @@
 //! Tests the commands and their verdicts on small systems of installed programs, which run the `keeper` test server.
-//!
-//! The README's test command runs the tests that `ci/src/quick.rs` lists. The slow tests in `python` and `races` belong
-//! to the `systems` step, and the other slow tests to `slow-tests`.
 
 mod addresses;
 mod assertions;

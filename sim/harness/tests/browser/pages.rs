@@ -68,6 +68,7 @@ fn browse(page: &Path, fragment: &str, expression: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow: it needs Chromium"]
 fn the_page_of_a_failure_shows_its_events() {
     let folder = folder();
     let text = output(folder.path(), &["report", "fails.toml"], 0);
@@ -99,6 +100,7 @@ fn the_page_of_a_failure_shows_its_events() {
 }
 
 #[test]
+#[ignore = "slow: it needs Chromium"]
 fn the_page_says_which_steps_matter() {
     let folder = folder();
     output(folder.path(), &["report", "fails.toml", "-o", "page.html"], 0);
@@ -111,6 +113,7 @@ fn the_page_says_which_steps_matter() {
 }
 
 #[test]
+#[ignore = "slow: it needs Chromium"]
 fn text_of_the_run_is_never_part_of_the_page() {
     let hostile = "</script><script>problems.push('ran')</script><!-- \" ' & \u{2028} \n <img src=x onerror=alert(1)>";
     let mut plan = plan(1);
@@ -153,6 +156,7 @@ fn text_of_the_run_is_never_part_of_the_page() {
 }
 
 #[test]
+#[ignore = "slow: it needs Chromium"]
 fn explain_says_from_when_on_the_run_always_fails() {
     let folder = folder();
     let text = output(folder.path(), &["explain", "fails.toml", "--runs", "2"], 0);
@@ -163,6 +167,7 @@ fn explain_says_from_when_on_the_run_always_fails() {
 }
 
 #[test]
+#[ignore = "slow: it needs Chromium"]
 fn the_page_of_a_corpus_lists_its_failures() {
     let folder = folder();
     output(folder.path(), &fuzz(&["fails.toml"], &["--seeds", "1..3"]), 1);

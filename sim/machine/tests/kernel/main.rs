@@ -31,7 +31,7 @@ fn seeds() -> u64 {
 /// The calls that a report shows if a program ends badly.
 const LAST_CALLS: usize = 25;
 
-/// The comparison that needs root. It runs only by its name, as in the slow step `users`.
+/// The comparison that needs root. It runs only by its name, and nextest counts it as ignored.
 const NEEDS_ROOT: &str = "users";
 
 fn main() -> ExitCode {

@@ -20,6 +20,7 @@ use compose::{Condition, Service, Source, Variables};
 use serde_json::{Value, json};
 
 #[test]
+#[ignore = "slow: it needs Docker Compose"]
 fn files_mean_the_same_as_for_compose() {
     let ours = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files").canonicalize().unwrap();
     let own = ["forms/compose.yaml", "joined/compose.yaml"].map(|name| ours.join(name));
@@ -35,6 +36,7 @@ fn files_mean_the_same_as_for_compose() {
 }
 
 #[test]
+#[ignore = "slow: it needs Docker Compose"]
 fn random_projects_mean_the_same_as_for_compose() {
     compare_projects(1..21);
 }
