@@ -182,7 +182,7 @@ const NAME_RULES: &[NameRule] = &[
     },
     NameRule {
         files: &["scenarios/src/", "sim/src/", "sim/examples/"],
-        except: &["scenarios/src/program", "scenarios/src/bench", "scenarios/src/mutations"],
+        except: &["scenarios/src/program", "scenarios/src/bench"],
         names: &["anyhow", "clap"],
         anywhere: false,
         remedy: "use typed errors and `harness::cli`; only programs need more",

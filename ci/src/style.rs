@@ -23,7 +23,6 @@ const GLOBAL_STATE: &[&str] = &[
     "sim/src/cluster/system.rs",
     "sim/src/allocator.rs",
     "sim/src/fork.rs",
-    "failpoints/src/mutation.rs",
     "failpoints/src/watch.rs",
     "scenarios/src/forks.rs",
     "scenarios/installed/src/run/once.rs",

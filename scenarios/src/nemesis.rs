@@ -18,7 +18,17 @@ use tokio::sync::oneshot;
 pub use operator::{AdminClient, AdminCommand, Latencies, Unanswered, ValueBytes};
 pub(crate) use roles::ROLES;
 
-use crate::{Store, cluster::{Cluster, operator_waits}, event::NodeId, plan::Action, run::phases, sim_env::{ActiveFault, ProcessId, Rule, Runner, Steps, runner::{self, Hooks, Lasting}}};
+use crate::{
+    Store,
+    cluster::{Cluster, operator_waits},
+    event::NodeId,
+    plan::Action,
+    run::phases,
+    sim_env::{
+        ActiveFault, ProcessId, Rule, Runner, Steps,
+        runner::{self, Hooks, Lasting},
+    },
+};
 
 /// The store in one run.
 pub(crate) struct StoreHooks {

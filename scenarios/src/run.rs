@@ -2,7 +2,7 @@
 
 pub(crate) mod phases;
 
-use harness::run::{Outcome, RunOptions};
+use harness::{Outcome, run::RunOptions};
 
 use crate::{
     check::deadlines,

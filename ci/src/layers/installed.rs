@@ -32,7 +32,7 @@ const LAYERS: &[&str] = &[
     "log_tail",
 ];
 
-/// The modules without a layer: the released paths, and programs.
+/// The modules without a layer: the crate root, and programs.
 const EXEMPT: &[&str] = &["lib", "description", "bin"];
 
 /// The structs of a run that all parts share.

@@ -12,7 +12,6 @@ use crate::env::Env;
 
 /// The most entries that each queue of a store takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QueueLimits {
     /// Messages that wait for the raft loop.
     pub mailbox: usize,

@@ -92,7 +92,6 @@ pub struct ForceLeader {
 
 /// A `CommitMerge` in the log of a peer that has not applied it.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-#[non_exhaustive]
 pub struct PendingMerge {
     #[prost(uint64, tag = "1")]
     pub target: RegionId,
@@ -191,7 +190,6 @@ pub struct PeerReport {
 
 /// The commands in the log of a peer that it has not applied, and that can change the course of a recovery.
 #[derive(Clone, PartialEq, prost::Message)]
-#[non_exhaustive]
 pub struct Pending {
     /// The merges into this region, in the order of the log.
     #[prost(message, repeated, tag = "1")]

@@ -65,11 +65,10 @@ mod world;
 use std::{process::ExitCode, time::Duration};
 
 use harness::{
-    Plan, RunOptions,
+    Outcome, Plan, RunOptions,
     isolated::Request,
     plan::Nanos,
     pool::{activity, auxiliary_runs, interrupt, provisional},
-    result::RunResult,
     verdict::{Class, Verdict},
 };
 use machine::Watcher;
@@ -113,7 +112,7 @@ enum IsolatedRequest {
 /// Runs a plan in an isolated process, along with any control runs (reruns with a changed plan) that its verdict
 /// depends on. The result's texts hide the values of secret variables. `limit` is the real time that each of these runs
 /// may take.
-pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
     run_leaving_disks(plan, options, limit, &FinalDisks::InResult)
 }
 
@@ -123,13 +122,13 @@ pub fn run_leaving_disks(
     options: &RunOptions,
     limit: Option<Duration>,
     disks: &FinalDisks,
-) -> RunResult {
+) -> Outcome {
     hide_secrets(plan, run_with_controls(plan, options, limit, disks))
 }
 
 /// Runs a variant of a standalone test's plan once, without any control runs. It has no verdict if it costs far more
 /// than the `original` run.
-pub fn run_experiment(plan: &Plan<Installed>, original: &RunResult, limit: Option<Duration>) -> RunResult {
+pub fn run_experiment(plan: &Plan<Installed>, original: &Outcome, limit: Option<Duration>) -> Outcome {
     let (result, ()) = users::run_as_root_or_user(|as_ordinary_user| {
         let job = Job {
             calls_max: Some(calls_allowed_after(original)),
@@ -143,14 +142,14 @@ pub fn run_experiment(plan: &Plan<Installed>, original: &RunResult, limit: Optio
 
 /// Runs some cases of a standalone test, with the result that a replay would have. It has no verdict if it costs far
 /// more than the run of the whole `suite`.
-pub fn run_cases(plan: &Plan<Installed>, suite: &RunResult, limit: Option<Duration>) -> RunResult {
+pub fn run_cases(plan: &Plan<Installed>, suite: &Outcome, limit: Option<Duration>) -> Outcome {
     let calls_max = Some(calls_allowed_after(suite));
     hide_secrets(plan, run_checked(plan, &RunOptions::default(), limit, None, calls_max, &FinalDisks::InResult).0)
 }
 
 /// Returns the number of system calls that a variant of this run may make. A variant that hangs would otherwise keep
 /// its timers going until the test's timeout.
-fn calls_allowed_after(original: &RunResult) -> u64 {
+fn calls_allowed_after(original: &Outcome) -> u64 {
     const FACTOR: u64 = 3;
     // A run that failed early says little about the cost of a pass.
     const MARGIN: u64 = 100_000;
@@ -159,7 +158,7 @@ fn calls_allowed_after(original: &RunResult) -> u64 {
 }
 
 /// Hides the values of the plan's secret variables in a result.
-fn hide_secrets(plan: &Plan<Installed>, mut result: RunResult) -> RunResult {
+fn hide_secrets(plan: &Plan<Installed>, mut result: Outcome) -> Outcome {
     let mask = secrets::Mask::for_system(&plan.setup);
     if !mask.is_empty() {
         result.change_texts(&|text| mask.hide(text));
@@ -178,9 +177,9 @@ fn run_with_controls(
     options: &RunOptions,
     limit: Option<Duration>,
     disks: &FinalDisks,
-) -> RunResult {
+) -> Outcome {
     if let Err(error) = ensure_variables_and_images(plan) {
-        return RunResult::harness(error.check_name(), error.to_string());
+        return Outcome::harness(error.check_name(), error.to_string());
     }
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::print_gdb_commands_when_halted(Nanos(stop_at_ns)));
@@ -200,7 +199,7 @@ fn run_with_controls(
     if result.verdict.class == Class::Harness
         && let Some(refusal) = machine::needs::refusal()
     {
-        return RunResult::harness("computer", refusal);
+        return Outcome::harness("computer", refusal);
     }
 
     let run_control = |control: &Plan<Installed>| {
@@ -233,7 +232,7 @@ fn run_checked(
     swept: Option<&sweeps::SweptPowerLoss>,
     calls_max: Option<u64>,
     disks: &FinalDisks,
-) -> (RunResult, OpenQuestions) {
+) -> (Outcome, OpenQuestions) {
     users::run_as_root_or_user(|as_ordinary_user| {
         let new_job = |plan: &_| Job {
             swept: swept.cloned(),
@@ -259,7 +258,7 @@ fn run_checked(
 
 /// Runs a plan with `recovery` instead of the system file's recovery time, to see whether data that seems to be lost,
 /// such as a job or a set element, only arrives late.
-pub fn run_with_recovery_time(plan: &Plan<Installed>, recovery: Nanos) -> RunResult {
+pub fn run_with_recovery_time(plan: &Plan<Installed>, recovery: Nanos) -> Outcome {
     let (result, ()) = users::run_as_root_or_user(|as_ordinary_user| {
         let new_job = |plan: &_| Job {
             recovery_ns: Some(recovery.0),

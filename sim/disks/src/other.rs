@@ -44,7 +44,6 @@ pub struct PowerLoss {
 
 /// The power losses of a run.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Losses {
     /// Other choices than those of the plan.
     pub wanted: Option<OtherLosses>,

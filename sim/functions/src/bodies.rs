@@ -33,7 +33,6 @@ const STANDARD_SOURCES: [&str; 3] = ["/rustc/", "/rustlib/src/", "/include/c++/"
 
 /// The functions of a file outside of the standard library of its language.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Bodies {
     /// Their positions in the file, in order.
     pub ranges: Vec<Range<usize>>,
@@ -45,7 +44,6 @@ pub struct Bodies {
 
 /// The origin of an instruction, as far as the file tells it.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Source {
     /// The readable name of its function.
     pub function: Option<String>,

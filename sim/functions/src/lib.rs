@@ -28,7 +28,6 @@ pub use self::pattern::{detour, matches, near, select};
 
 /// A function with an entry of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Function {
     /// Its readable names, the best one first. Linkers merge equal functions, and a stripped program may have no name.
     pub names: Vec<String>,
@@ -52,7 +51,6 @@ pub struct Function {
 
 /// The relation of compiled code to the function of the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Role {
     /// The function itself, or an instance of it.
     Whole,
@@ -64,7 +62,6 @@ pub enum Role {
 
 /// The language of a function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Language {
     /// C, assembly, or an unknown one.
     C,
@@ -78,7 +75,6 @@ pub enum Language {
 
 /// The part of a program to which a function belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Owner {
     /// The program itself: the module or crate that has `main`, and all C and C++.
     Program,
@@ -90,7 +86,6 @@ pub enum Owner {
 
 /// The comparison with `stackguard0` with which most functions of Go begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StackCheck {
     /// Whether r14 has the goroutine, as since Go 1.17. Otherwise `fs:-8` has it.
     pub is_in_register: bool,
@@ -100,7 +95,6 @@ pub struct StackCheck {
 
 /// All that a file says about its functions.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Description {
     /// Those of [`entries`], with their sources.
     pub functions: Vec<Function>,

@@ -20,7 +20,6 @@ pub type Registers = [u64; 3];
 
 /// The frame above another one.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Caller {
     /// Its registers.
     pub registers: Registers,
@@ -30,7 +29,6 @@ pub struct Caller {
 
 /// The kinds of code.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Code {
     /// A function of the program or of a dependency, with its readable name.
     Named(String),

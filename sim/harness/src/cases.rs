@@ -30,7 +30,6 @@ pub const NOT_PART_OF: &str = " (not part of ";
 
 /// The name and result of one test case in one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TestCase {
     /// The full name, including the file, class or package.
     pub name: String,
@@ -42,7 +41,6 @@ pub struct TestCase {
 /// variants matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum CaseOutcome {
     /// The case did not run.
     Skipped,

@@ -25,7 +25,6 @@ const FREE_TEXT_KIND: &str = "words";
 /// Plans and corpora store terms, so a kind must never be renamed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
-#[non_exhaustive]
 pub struct Term(pub(crate) Vec<String>);
 
 impl Term {
@@ -75,7 +74,6 @@ impl Term {
 /// One thing that a run did, checked or left unchecked. [`Evidence`] keeps a count for each row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Row {
     /// The run met this obligation. An obligation is something that the system file declares, such as a fault or an
     /// admin command, and that at least one run must exercise.
@@ -130,7 +128,6 @@ pub enum Row {
 /// How a client operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Ending {
     /// The system acknowledged the operation.
     Succeeded,
@@ -142,7 +139,6 @@ pub enum Ending {
 
 /// An assertion that a program under test makes about itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Assertion {
     /// The assertion's message, which identifies it.
     pub name: String,
@@ -155,7 +151,6 @@ pub struct Assertion {
 /// The result of an assertion in one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum AssertionResult {
     /// A program contains the assertion, whether or not the run reached it.
     Declared,
@@ -167,7 +162,6 @@ pub enum AssertionResult {
 
 /// Counters for what one or more runs did and checked. It stores no row with a count of zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Evidence(BTreeMap<Row, u64>);
 
 impl Evidence {

@@ -40,8 +40,8 @@ pub use self::{
 use crate::{
     any::AnyPlan,
     notices,
+    outcome::Outcome,
     pool::{FinishedJob, Pool, interrupt, worker::Job},
-    result::RunResult,
     run::RunOptions,
 };
 
@@ -155,7 +155,7 @@ impl<'a> Experiment<'a> {
 
     /// Compares all runs with the failure of `original`.
     #[must_use]
-    pub fn about(self, original: &RunResult) -> Self {
+    pub fn about(self, original: &Outcome) -> Self {
         Self { original: Some(Symptom::from_result(original)), ..self }
     }
 
@@ -214,7 +214,7 @@ impl<'a> Experiment<'a> {
     pub fn first<V: Into<Variant>>(
         &mut self,
         variants: impl IntoIterator<Item = V>,
-        is_wanted: impl Fn(Answer, &RunResult) -> bool,
+        is_wanted: impl Fn(Answer, &Outcome) -> bool,
     ) -> io::Result<Result<Rerun, Ending>> {
         // Rejections are noted only afterwards, because a variant may be pulled before an earlier one has finished.
         let mut seen = self.rejected.clone();
@@ -260,7 +260,7 @@ impl<'a> Experiment<'a> {
     fn run(
         &mut self,
         variants: &mut dyn Iterator<Item = (usize, Variant)>,
-        is_last: &dyn Fn(Answer, &RunResult) -> bool,
+        is_last: &dyn Fn(Answer, &Outcome) -> bool,
         on_run: &mut dyn FnMut(Rerun) -> ControlFlow<()>,
     ) -> io::Result<Ending> {
         let original = self.original.as_ref();

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     evidence::{Evidence, Row},
-    result::RunResult,
+    outcome::Outcome,
     text::{counted, inline},
     verdict::Class,
 };
@@ -28,7 +28,6 @@ pub(crate) const COVERAGE_CAVEAT: &str =
 /// One attempt by a run to hit a fault target, such as a crash point. It also carries the number of targets that exist,
 /// so that summaries can report coverage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Aim {
     /// Whether the target is a pair: an activity, such as an admin command, during a cluster condition, such as a
     /// machine being down. Otherwise `target` gives its kind.
@@ -59,7 +58,6 @@ pub struct Aim {
 /// The kind of place at which a plan tries to inject a fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Target {
     /// A file operation right after which a program is crashed.
     #[default]
@@ -96,7 +94,7 @@ impl Target {
 /// If the row is an [`Aim`] that depends on steps of the plan, the run decides its outcome. The aim counts only if the
 /// step that leads up to the target took effect. It is a hit if the step that injects the fault did, too, unless
 /// that was a hold during which nothing could race.
-pub(crate) fn add_planner_row(row: &Row, result: &mut RunResult) {
+pub(crate) fn add_planner_row(row: &Row, result: &mut Outcome) {
     let Row::Aim(aim @ Aim { steps: Some(steps), .. }) = row else {
         result.evidence.set(row.clone(), 1);
         return;

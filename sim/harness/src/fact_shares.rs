@@ -31,7 +31,6 @@ pub(crate) const RUNS_MIN: u64 = 1_000;
 /// How many of a set of passing runs reported each fact (a kind of event). It represents both a baseline and the runs
 /// that are compared with one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FactShares {
     /// The total number of passing runs.
     runs: u64,

@@ -13,7 +13,6 @@ use crate::{
 /// One failure in the result of a run, as structured data. It comes from a checker's violation, or from a verdict that
 /// no checker reported, such as a system that does not start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ReportedFailure {
     /// The verdict class, such as safety or crash.
     pub class: Class,
@@ -40,7 +39,6 @@ pub struct ReportedFailure {
 /// The details of a failure that a saved plan records in `[recorded.failure]`. A field is `None` if it does not apply,
 /// or if the checker does not know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FailureDetails {
     /// The name of the checker's rule that was broken.
     pub rule: Option<String>,
@@ -61,7 +59,6 @@ pub struct FailureDetails {
 
 /// The thing that a checker found to be wrong, such as a key with a stale value or a failing test case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FailureSubject {
     /// The kind of thing.
     pub kind: SubjectKind,
@@ -75,7 +72,6 @@ pub struct FailureSubject {
 /// The kind of thing that a failure is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum SubjectKind {
     /// A key in the system's data, which clients read and write.
     Key,

@@ -39,7 +39,6 @@ crate::closed_list! {
 
 /// The message that asks an isolated process (a child with its own namespaces) to run a plan.
 #[derive(Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Request<P> {
     /// The plan as TOML text.
     plan: String,
@@ -73,7 +72,6 @@ impl<P> Request<P> {
 /// The response of an isolated process to a [`Request`]. That process cannot write to the user's files, so it returns
 /// the contents of the event file and the trace for the worker to write.
 #[derive(Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Answer<M> {
     /// The outcome of the run.
     pub outcome: Outcome,

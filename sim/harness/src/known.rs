@@ -22,8 +22,8 @@ use crate::{
     cases::TIMING_ASSUMPTIONS,
     failure::ReportedFailure,
     notices,
+    outcome::Outcome,
     plan::field::quote,
-    result::RunResult,
     text::{counted, inline},
     verdict::Class,
 };
@@ -39,14 +39,14 @@ const CAUSE_SEPARATOR: &str = " when ";
 const ONE_LINE_FINGERPRINT_MAX: usize = 80;
 
 /// Whether a run ended in a violation, and the `known` entries accept all of its failures.
-pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bool {
+pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &Outcome) -> bool {
     let ingredients = all_ingredients(entries, plan, result);
     is_known(entries, result.verdict.class, &result.verdict.fingerprint, &ingredients)
         && other_failures(result).all(|failure| is_known(entries, failure.class, &failure.fingerprint, &ingredients))
 }
 
 /// Returns the fingerprints of a run's known failures besides its verdict.
-pub fn accepted_others(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+pub fn accepted_others(entries: &[KnownEntry], plan: &AnyPlan, result: &Outcome) -> Vec<String> {
     let ingredients = std::cell::LazyCell::new(|| all_ingredients(entries, plan, result));
     other_failures(result)
         .filter(|failure| failure.fingerprint != result.verdict.fingerprint)
@@ -55,12 +55,12 @@ pub fn accepted_others(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResul
         .collect()
 }
 
-fn other_failures(result: &RunResult) -> impl Iterator<Item = &ReportedFailure> {
+fn other_failures(result: &Outcome) -> impl Iterator<Item = &ReportedFailure> {
     result.failures.iter().skip(1).filter(|failure| failure.needs_known_entry())
 }
 
 /// Returns the [`ingredients`] that the entries ask for, and the causes that control runs have confirmed.
-fn all_ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+fn all_ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &Outcome) -> Vec<String> {
     let mut ingredients =
         if any_has_cause(entries) { ingredients(entries, plan, result).unwrap_or_default() } else { Vec::new() };
     ingredients.extend_from_slice(&result.confirmed_parts);
@@ -73,7 +73,7 @@ fn all_ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -
 /// Some systems, such as the store, report none, because their fingerprints usually identify a bug. For them, the
 /// result is normally `None`. But if the run is a violation and some entry has a `when` clause, it is the plan's step
 /// kinds.
-pub fn ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
+pub fn ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &Outcome) -> Option<Vec<String>> {
     let needs_step_kinds = result.verdict.class.is_violation() && any_has_cause(entries);
     plan.possible_causes(result).or_else(|| needs_step_kinds.then(|| plan.step_kinds()))
 }

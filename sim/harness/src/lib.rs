@@ -28,7 +28,7 @@
 //! | [`cases`] | the results of the test cases in a user's test suite |
 //! | [`report`] | the HTML page that explains a run |
 //! | [`run`] | the options of a run |
-//! | [`result`] | the outcome of a run |
+//! | [`outcome`] | the outcome of a run |
 //! | [`failure`] | a failure as structured data: its subject, machine, exit status and step |
 //! | [`verdict`] | the class and the fingerprint of an outcome |
 //! | [`registry`] | the rows that the `list` command prints |
@@ -83,6 +83,7 @@ pub mod losses;
 pub mod migrate;
 pub mod notices;
 pub mod obligations;
+pub mod outcome;
 pub mod plan;
 pub mod pool;
 pub mod properties;
@@ -90,7 +91,6 @@ mod questions;
 pub mod recorder;
 pub mod registry;
 pub mod report;
-pub mod result;
 pub mod run;
 pub mod scenario;
 pub mod shapes;
@@ -113,8 +113,9 @@ pub use seeds as seed;
 
 pub use crate::{
     event::{Body, Event},
+    outcome::Outcome,
     plan::Plan,
-    run::{Outcome, RunOptions},
+    run::RunOptions,
     scenario::{GenerateOptions, History, Scenario},
     seed::{Seed, Stream},
     system::System,

@@ -50,7 +50,6 @@ pub fn explain<S: System>(plan: &Plan<S>) -> Vec<String> {
 
 /// The budget of a search for the smallest set of lost writes. A fixed limit on the number of runs always applies, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Effort {
     /// No further limit, because the user is waiting for the result.
     Full,

@@ -51,10 +51,10 @@ use self::{
 };
 use crate::{
     any::{AnyPlan, AnySystem, CutPlan},
+    outcome::Outcome,
     plan::Nanos,
     pool::worker::{Job, Reply},
     report::{RunHistory, blame::Blame, related_operations},
-    result::RunResult,
     run::{DISK_SPACE, RUN_TIMEOUT},
     verdict::{Class, Verdict},
 };
@@ -137,7 +137,7 @@ pub struct FinishedJob {
     /// The number that the caller gave the job.
     pub number: u64,
     /// The result of the run. Its class is `harness` if the worker died or timed out, or the run did not reproduce.
-    pub result: RunResult,
+    pub result: Outcome,
     /// The data for an HTML report, if the job or the pool requested it.
     pub history: Option<Box<RunHistory>>,
     /// The tail of the worker's standard error during the run.
@@ -163,7 +163,7 @@ pub struct FinishedJob {
 
 impl FinishedJob {
     /// Wraps the result of a single run, and moves its report data to [`FinishedJob::history`].
-    pub(crate) fn new(number: u64, mut result: RunResult, stderr: String) -> Self {
+    pub(crate) fn new(number: u64, mut result: Outcome, stderr: String) -> Self {
         let history = result.history.take();
         // The report's "what happened to" section (the story) already lists the operations involved.
         let has_story = result.story.as_ref().is_some_and(|story| !story.lines.is_empty());
@@ -388,7 +388,7 @@ impl Pool {
     /// Whether the repetition of a run was cut short. A job scheduler may signal every process, so after an interrupt,
     /// a run without a verdict is no evidence against the first run.
     fn was_interrupted(&self, repetition: Option<&FinishedJob>) -> bool {
-        let Some(FinishedJob { result: RunResult { verdict, .. }, .. }) = repetition else { return true };
+        let Some(FinishedJob { result: Outcome { verdict, .. }, .. }) = repetition else { return true };
         self.is_over() && verdict.class == Class::Harness && verdict.check != NOT_REPEATABLE
     }
 
@@ -494,12 +494,12 @@ impl Pool {
                     let detail =
                         format!("the run did not end within {:?} of real time and was stopped", self.run_timeout);
                     let stderr = worker.kill();
-                    return Ok(Some(FinishedJob::new(job.number, RunResult::harness(RUN_TIMEOUT, detail), stderr)));
+                    return Ok(Some(FinishedJob::new(job.number, Outcome::harness(RUN_TIMEOUT, detail), stderr)));
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => {
                     let (status, stderr) = worker.wait();
-                    let result = RunResult::harness(WORKER_LOST, describe_worker_death(status.as_ref().ok(), &stderr));
+                    let result = Outcome::harness(WORKER_LOST, describe_worker_death(status.as_ref().ok(), &stderr));
                     let is_killed = status.is_ok_and(|status| status.signal() == Some(SIGKILL));
                     return Ok(Some(FinishedJob { is_killed, ..FinishedJob::new(job.number, result, stderr) }));
                 }

@@ -14,7 +14,6 @@ use crate::{
 
 /// An assertion in a program under test, with its results over one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Property {
     /// The type of assertion in one word, such as `always` or `sometimes`.
     pub kind: String,

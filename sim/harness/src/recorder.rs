@@ -50,12 +50,12 @@ use crate::{
     event::{Body, Event, Header, NodeId, SimulatorEvent, file},
     evidence::{Evidence, Row},
     failure::ReportedFailure,
+    outcome::Story,
     plan::{FactSpec, Plan},
     report::{
         MessageEnd, RunHistory,
         recording::{Describe, Recording},
     },
-    result::Story,
     run::RunOptions,
     system::{ClientEvent as _, Context as _, State as _, System},
     trigger::Triggers,

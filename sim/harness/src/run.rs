@@ -11,8 +11,7 @@ pub use crate::recorder::{
     IdleStep,
     coverage::{Asked, Coverage, LeftOut, Target},
 };
-pub use crate::result::RunResult as Outcome;
-use crate::{costs::Costs, survival::OtherLosses, verdict::Class};
+use crate::{costs::Costs, outcome::Outcome, survival::OtherLosses, verdict::Class};
 
 /// The names of the test defects that make a worker process itself misbehave. Tests enable them to check that the
 /// harness copes with a lost worker.

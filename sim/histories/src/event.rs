@@ -6,7 +6,6 @@ use crate::{explain::shortened, value::Value, workload::Kind};
 
 /// The beginning or the end of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Event {
     /// The client.
     pub process: Value,
@@ -24,7 +23,6 @@ pub struct Event {
 
 /// A moment in the life of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Phase {
     /// It begins.
     Invoke,
@@ -38,7 +36,6 @@ pub enum Phase {
 
 /// An operation that can be judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Function {
     /// Returns the value.
     Read,

@@ -63,7 +63,6 @@ impl Process {
 
 /// Keeps a task from running. Dropping it lets the task go on.
 #[must_use = "dropping the guard ends the hold"]
-#[non_exhaustive]
 pub struct TaskHold {
     cell: Arc<Cell>,
     hold: Arc<Hold>,

@@ -18,7 +18,6 @@ const AFTER_INJECTED_ERROR: Supervision = Supervision {
 };
 
 /// One process of a cluster. It keeps its disk, its release and its failpoints when it restarts.
-#[non_exhaustive]
 pub struct Machine {
     /// The simulated process.
     pub process: Process,
@@ -27,7 +26,6 @@ pub struct Machine {
 
 /// The running incarnation of a process.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Incarnation {
     /// Its access to the simulation.
     pub handle: Handle,

@@ -26,7 +26,6 @@ use crate::{
 const RESTORE_LIMIT: Duration = Duration::from_secs(10);
 
 /// Executes the steps of a plan. [`phases`](super::phases()) creates one.
-#[non_exhaustive]
 pub struct Nemesis<S: System> {
     hooks: Arc<dyn Hooks<S>>,
 }

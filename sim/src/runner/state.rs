@@ -34,7 +34,6 @@ pub const OPERATOR: &str = "operator";
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
 /// All processes of one run.
-#[non_exhaustive]
 pub struct Runner<S: System> {
     /// The simulation, the plan and the recorder.
     pub run: Run<S>,

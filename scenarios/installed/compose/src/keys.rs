@@ -5,7 +5,6 @@ pub const FLATTEN: &str = "`docker compose config > whole.yaml` writes a file wi
 
 /// The use of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Use {
     /// It works as in Compose.
     Read,

@@ -57,7 +57,6 @@ const NO_FILE: &str = "/dev/null";
 
 /// The meaning of a compose file.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Project {
     /// Its name, with which the names of built images begin.
     pub name: String,
@@ -78,7 +77,6 @@ pub struct Project {
 /// A mistake in a file, or something that simulated machines cannot do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}:{}:{}: {problem}", place.file.display(), place.line, place.column)]
-#[non_exhaustive]
 pub struct Error {
     /// The place.
     pub place: Place,

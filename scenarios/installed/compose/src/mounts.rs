@@ -12,7 +12,6 @@ pub const VALUE: &str = "x-#value";
 
 /// Something that a service sees at a path.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Mount {
     /// The place in the compose file.
     pub place: Place,
@@ -30,7 +29,6 @@ pub struct Mount {
 
 /// The thing behind a mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Source {
     /// A volume, with its name if it has one.
     Volume(Option<String>),

@@ -87,7 +87,6 @@ fn hash(name: &str, value: &str) -> String {
 
 /// A variable to which a text refers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Reference {
     /// The reference as it is written.
     pub text: String,

@@ -15,7 +15,6 @@ use crate::{
 
 /// A service. A field that is `None` takes its value from the image.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Service {
     /// Its name.
     pub name: String,
@@ -66,7 +65,6 @@ pub struct Service {
 
 /// The state of a service that another one waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Condition {
     /// It has started.
     Started,

@@ -17,7 +17,6 @@ pub const BYTES_MAX: usize = 32 << 20;
 
 /// A place in a file. Lines and columns begin at 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Place {
     /// The file.
     pub file: Arc<Path>,
@@ -41,7 +40,6 @@ impl Place {
 
 /// A value, and its place. For a value in a map, that is the place of its key.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Node {
     /// The place.
     pub place: Place,
@@ -63,7 +61,6 @@ pub enum Tag {
 
 /// A value of YAML.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Value {
     /// Nothing.
     Null,

@@ -35,7 +35,6 @@ pub use self::{
 
 /// An unpacked image.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Image {
     /// `sha256:` and 64 digits.
     pub digest: String,
@@ -53,7 +52,6 @@ pub struct Image {
 /// build, and it lacks Docker's health check.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-#[non_exhaustive]
 pub struct Config {
     /// `USER` or `USER:GROUP`, by name or by number.
     pub user: Option<String>,
@@ -76,7 +74,6 @@ pub struct Config {
 /// The health check of an image.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-#[non_exhaustive]
 pub struct Healthcheck {
     /// `NONE`, `CMD` and the arguments, or `CMD-SHELL` and a text.
     pub test: Option<Vec<String>>,
@@ -84,7 +81,6 @@ pub struct Healthcheck {
 
 /// The reason why an image cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// Neither a file nor Docker has an image with this name.
     #[error("the image `{name}` is not on this computer ({why})")]

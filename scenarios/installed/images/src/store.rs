@@ -29,7 +29,6 @@ fn variable(name: &str) -> Option<PathBuf> {
 
 /// The places that have images, and their cache.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Store {
     /// Files and folders whose images count before those of Docker.
     pub archives: Vec<PathBuf>,

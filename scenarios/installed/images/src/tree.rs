@@ -13,7 +13,6 @@ pub struct Tree(pub(crate) BTreeMap<String, Entry>);
 
 /// A file, a folder or a link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Entry {
     /// Its kind.
     pub kind: Kind,
@@ -27,7 +26,6 @@ pub struct Entry {
 
 /// The kind of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Kind {
     /// A folder.
     Folder,

@@ -53,7 +53,6 @@ Exit status:
 /// Arguments of `coverage`.
 #[derive(clap::Args)]
 #[command(after_help = AFTER_HELP)]
-#[non_exhaustive]
 pub struct Args {
     /// The system file
     #[arg(value_name = "SYSTEM.toml")]

@@ -44,7 +44,6 @@ Exit status:
 /// Arguments of `enter`.
 #[derive(clap::Args)]
 #[command(after_help = AFTER_HELP)]
-#[non_exhaustive]
 pub struct Args {
     /// The plan
     #[arg(value_name = "FILE.toml")]

@@ -82,7 +82,6 @@ const TOOLCHAIN_HOME_VARIABLES: [(&str, &str); 4] =
 /// Arguments of `test`.
 #[derive(clap::Args)]
 #[command(after_help = AFTER_HELP)]
-#[non_exhaustive]
 pub struct Args {
     /// A system or compose file: the test runs in its directory, after the faults. Or a file with a `[test]` table
     #[arg(value_name = "SYSTEM.toml")]

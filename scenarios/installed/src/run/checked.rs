@@ -7,11 +7,11 @@
 use std::{fs::File, path::Path};
 
 use harness::{
-    Plan, RunOptions,
+    Outcome, Plan, RunOptions,
     evidence::Row,
+    outcome,
     plan::written::WrittenBytes,
     recorder::withheld::WithoutViolation,
-    result::{self, RunResult},
     run::{Ended, Failure, RUN_TIMEOUT},
 };
 use machine::cluster::HostId;
@@ -39,7 +39,7 @@ use crate::spec::Installed;
 /// remains for the calling process to do.
 #[derive(Serialize, Deserialize)]
 pub struct CheckedRun {
-    pub result: RunResult,
+    pub result: Outcome,
     /// The contents of the event file, if the options ask for one. The calling process writes it, because the isolated
     /// process cannot reach the user's files.
     events: Option<Vec<u8>>,
@@ -50,7 +50,7 @@ impl CheckedRun {
     /// Returns the response for a run that could not be executed. `check` names what failed, and `detail` is the
     /// message.
     pub fn without_verdict(check: &str, detail: String) -> Self {
-        Self { result: RunResult::harness(check, detail), events: None, questions: OpenQuestions::default() }
+        Self { result: Outcome::harness(check, detail), events: None, questions: OpenQuestions::default() }
     }
 
     /// Writes the event file, if the options ask for one. If that fails, the error replaces the run's result.
@@ -58,7 +58,7 @@ impl CheckedRun {
         if let Some((path, events)) = options.events.as_ref().zip(self.events.take())
             && let Err(error) = std::fs::write(path, events)
         {
-            self.result = RunResult::harness("files", format!("cannot write {}: {error}", path.display()));
+            self.result = Outcome::harness("files", format!("cannot write {}: {error}", path.display()));
         }
     }
 }
@@ -257,7 +257,7 @@ fn build_response(
     // The result must be the same for a plan and for its saved form.
     let counts_all_jumps = world.cluster().counts_all_jumps();
     let plan = jump_counter::plan_as_run(Plan { recorded: None, ..original_plan.clone() }, counts_all_jumps);
-    let mut result = RunResult::new(&plan, ended, record);
+    let mut result = Outcome::new(&plan, ended, record);
     result.cases = workloads::test::cases(world);
     let (total, parts) = world.cluster().written_hashes();
     result.written = Some(WrittenBytes::new(total, parts));
@@ -266,7 +266,7 @@ fn build_response(
     if result.verdict.class.is_violation() {
         let notes =
             RunNotes { used: used_files, listing: listings.project, swept: job.swept.clone(), ..failure_notes(world) };
-        result.notes = result::SystemNotes::new(&notes);
+        result.notes = outcome::SystemNotes::new(&notes);
         let failed_node = failed_node.and_then(|node| world.system().nodes.get(usize::from(node)));
         let failed = failed_node.map(|node| node.name.clone());
         let disks =
@@ -277,7 +277,7 @@ fn build_response(
         let compared = workloads::operations::compared_line_kinds(world);
         let case_starts_ns = world.cluster().case_starts_ns();
         if !compared.is_empty() || !case_starts_ns.is_empty() || counts_all_jumps {
-            result.notes = result::SystemNotes::new(&RunNotes {
+            result.notes = outcome::SystemNotes::new(&RunNotes {
                 compared,
                 case_starts_ns,
                 counts_all_jumps,

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use harness::result::RunResult;
+use harness::Outcome;
 use machine::disk::Image;
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +52,7 @@ impl FinalDisks {
 
 impl Destination {
     /// Stores `state` with these `disks`. If the host has no room for them, the verdict stands without a file.
-    pub fn store(self, state: FailureState, disks: impl Iterator<Item = (String, Image)>, result: &mut RunResult) {
+    pub fn store(self, state: FailureState, disks: impl Iterator<Item = (String, Image)>, result: &mut Outcome) {
         match self {
             Self::Nowhere => {}
             Self::Result => result.set_state(&FailureState { disks: disks.collect(), ..state }),

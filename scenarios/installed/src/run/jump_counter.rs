@@ -4,7 +4,7 @@
 //! the same, `machine` starts the run again with it in all processes. That can depend on the host's speed, so a plan
 //! that is saved or run a second time must settle the choice.
 
-use harness::{Plan, RunOptions, plan::Vocabulary, result::RunResult};
+use harness::{Outcome, Plan, RunOptions, plan::Vocabulary};
 use machine::cluster::HostId;
 
 use super::{used::RunNotes, world::World};
@@ -36,7 +36,7 @@ pub fn plan_as_run(mut plan: Plan<Installed>, counted_all: bool) -> Plan<Install
 
 /// Returns the text of the plan that checks whether `result` repeats, which is the plan as it would be saved. Returns
 /// `None` if `text` is a plan for another system.
-pub fn plan_for_second_run(text: &str, result: &RunResult) -> Option<String> {
+pub fn plan_for_second_run(text: &str, result: &Outcome) -> Option<String> {
     let plan = Plan::<Installed>::parse(text, &Vocabulary::of::<Installed>()).ok()?;
     Some(plan_as_run(plan, result.notes.typed::<RunNotes>().counts_all_jumps).to_string())
 }

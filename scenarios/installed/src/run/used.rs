@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{Plan, RunOptions, System as _, plan::Nanos, pool::auxiliary_runs, result::RunResult};
+use harness::{Outcome, Plan, RunOptions, System as _, plan::Nanos, pool::auxiliary_runs};
 use machine::{HERE, disk::Image, kernel::delays::GROUPINGS};
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ pub struct FailureState {
 }
 
 /// The details of a failing run that later commands need to shrink the plan, explain the failure and save it as a
-/// regression test. They travel as JSON in [`RunResult::notes`]. A passing run sets only a few.
+/// regression test. They travel as JSON in [`Outcome::notes`]. A passing run sets only a few.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunNotes {
@@ -87,7 +87,7 @@ pub struct RunNotes {
 
 impl RunNotes {
     /// Parses the notes in `result`. If it has none, all fields have their default values.
-    pub fn from_result(result: &RunResult) -> Self {
+    pub fn from_result(result: &Outcome) -> Self {
         result.notes.typed()
     }
 }

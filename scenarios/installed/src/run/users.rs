@@ -4,7 +4,7 @@
 //! would on a real machine. If their log points to root as the cause, the run starts over as an ordinary user. The
 //! decision depends only on the first attempt, so a plan always takes the same path.
 
-use harness::{result::RunResult, run::Failure};
+use harness::{Outcome, run::Failure};
 
 use super::{RunError, world::World};
 use crate::spec::SystemFile;
@@ -22,7 +22,7 @@ const ORDINARY_USER_ID: u32 = 1000;
 
 /// Calls `run(false)` to run as root, and then `run(true)` to run as an ordinary user if the programs seem to refuse
 /// root. If the system does not start as that user either, returns the first attempt, and otherwise the last one.
-pub fn run_as_root_or_user<T>(run: impl Fn(bool) -> (RunResult, T)) -> (RunResult, T) {
+pub fn run_as_root_or_user<T>(run: impl Fn(bool) -> (Outcome, T)) -> (Outcome, T) {
     let as_root = run(false);
     if as_root.0.verdict.check != NEEDS_USER {
         return as_root;

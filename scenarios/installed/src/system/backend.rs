@@ -10,13 +10,12 @@ use std::{
 };
 
 use harness::{
-    GenerateOptions, Plan, RunOptions,
+    GenerateOptions, Outcome, Plan, RunOptions,
     any::{Aim, AnyPlan, AnyPlanner, AnySystem, Backend, Depth, Diagnosis, RunVariant, Search, StrongerPlan, Suspect},
     error::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, RecordedFailure},
     registry::Entry,
-    result::RunResult,
     run::{Coverage, LeftOut},
     system::PlansFor,
     verdict::Verdict,
@@ -40,7 +39,7 @@ fn system_file(setup: &AnyPlan) -> &SystemFile {
 }
 
 impl Backend for Installed {
-    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome {
         let known_entries = plan.known_entries().to_vec();
         let mut plan: Plan<Self> = plan.typed();
         let disks = harness::pool::disks::directory().map_or(FinalDisks::Dropped, FinalDisks::InDirectory);
@@ -75,7 +74,7 @@ impl Backend for Installed {
         })))
     }
 
-    fn failing_round(&self, plan: &AnyPlan, result: &RunResult) -> Option<AnyPlan> {
+    fn failing_round(&self, plan: &AnyPlan, result: &Outcome) -> Option<AnyPlan> {
         Some(plan.erase_plan(rounds::failing_round(&plan.typed(), result)?))
     }
 
@@ -112,11 +111,11 @@ impl Backend for Installed {
         summary::lines(system_file(setup), coverage, evidence)
     }
 
-    fn used_files(&self, result: &RunResult) -> Vec<String> {
+    fn used_files(&self, result: &Outcome) -> Vec<String> {
         used::RunNotes::from_result(result).used
     }
 
-    fn timed_files(&self, result: &RunResult) -> Vec<String> {
+    fn timed_files(&self, result: &Outcome) -> Vec<String> {
         used::RunNotes::from_result(result).timed
     }
 
@@ -128,7 +127,7 @@ impl Backend for Installed {
         used::host_path(system_file(setup), name)
     }
 
-    fn directory_listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String> {
+    fn directory_listing(&self, setup: &AnyPlan, result: Option<&Outcome>) -> Vec<String> {
         match result {
             Some(result) => used::RunNotes::from_result(result).listing,
             None => used::project_listing(system_file(setup)),
@@ -152,7 +151,7 @@ impl Backend for Installed {
         needs::add_failure_needs(&plan.typed(), failure, evidence, needs);
     }
 
-    fn add_test_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &mut Needs) {
+    fn add_test_needs(&self, plan: &AnyPlan, result: &Outcome, needs: &mut Needs) {
         needs::add_test_case_needs(result, needs);
         needs.had.extend(variables::needs(system_file(plan), result));
     }
@@ -162,7 +161,7 @@ impl Backend for Installed {
         (setup.erase_plan(Plan::<Self> { setup: system, ..setup.typed() }), kept)
     }
 
-    fn stronger_plans(&self, plan: &AnyPlan, result: &RunResult) -> Vec<StrongerPlan> {
+    fn stronger_plans(&self, plan: &AnyPlan, result: &Outcome) -> Vec<StrongerPlan> {
         let variants = stronger::variants(&plan.typed(), result).into_iter();
         variants.map(|(variant, round)| StrongerPlan { plan: plan.erase_plan(variant), round }).collect()
     }
@@ -177,7 +176,7 @@ impl Backend for Installed {
         variants.map(|(variant, position)| Aim { plan: plan.erase_plan(variant), position }).collect()
     }
 
-    fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term> {
+    fn unmet_needs(&self, plan: &AnyPlan, result: &Outcome, needs: &Needs) -> Vec<Term> {
         let plan: Plan<Self> = plan.typed();
         needs.had.iter().filter(|term| !needs::is_met(&plan, result, term)).cloned().collect()
     }
@@ -186,20 +185,20 @@ impl Backend for Installed {
         plan.erase_plan(delays::with_other_seed(plan.typed(), seed))
     }
 
-    fn plan_as_run(&self, plan: &AnyPlan, result: &RunResult) -> AnyPlan {
+    fn plan_as_run(&self, plan: &AnyPlan, result: &Outcome) -> AnyPlan {
         let notes: used::RunNotes = result.notes.typed();
         plan.erase_plan(jump_counter::plan_as_run(plan.typed(), notes.counts_all_jumps))
     }
 
-    fn plan_for_second_run(&self, plan: &str, result: &RunResult) -> Option<String> {
+    fn plan_for_second_run(&self, plan: &str, result: &Outcome) -> Option<String> {
         jump_counter::plan_for_second_run(plan, result)
     }
 
-    fn caveats(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+    fn caveats(&self, plan: &AnyPlan, result: &Outcome) -> Vec<String> {
         explain::caveats(&plan.typed(), result)
     }
 
-    fn hangs_at_ns(&self, result: &RunResult) -> Option<u64> {
+    fn hangs_at_ns(&self, result: &Outcome) -> Option<u64> {
         let (hang_ns, _stacks) = used::RunNotes::from_result(result).test?.hang?;
         // Halt just before the test times out.
         Some(hang_ns.saturating_sub(1))
@@ -213,11 +212,11 @@ impl Backend for Installed {
         needs::can_hide(excuse, failure)
     }
 
-    fn possible_causes(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
+    fn possible_causes(&self, plan: &AnyPlan, result: &Outcome) -> Option<Vec<String>> {
         Some(cause::possible_causes(&plan.typed(), result))
     }
 
-    fn suggested_cause(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+    fn suggested_cause(&self, plan: &AnyPlan, result: &Outcome) -> Vec<String> {
         cause::suggested_cause(&plan.typed(), result)
     }
 
@@ -225,12 +224,12 @@ impl Backend for Installed {
         cause::identifies_file_operation(fact, field)
     }
 
-    fn shrink_shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
+    fn shrink_shortcuts(&self, plan: &AnyPlan, result: &Outcome) -> Vec<(String, AnyPlan)> {
         let candidates = shrink::candidates(&plan.typed(), result);
         candidates.into_iter().map(|(description, smaller)| (description, plan.erase_plan(smaller))).collect()
     }
 
-    fn event_anchored_plans(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
+    fn event_anchored_plans(&self, plan: &AnyPlan, result: &Outcome) -> Vec<(String, AnyPlan)> {
         let candidates = anchors::anchored_plans(&plan.typed(), result);
         candidates.into_iter().map(|(description, anchored)| (description, plan.erase_plan(anchored))).collect()
     }
@@ -243,11 +242,11 @@ impl Backend for Installed {
         explain::advice_without_faults(system_file(setup), verdict)
     }
 
-    fn find_cause(&self, plan: &AnyPlan, result: &RunResult, search: Search, run: RunVariant<'_>) -> Diagnosis {
+    fn find_cause(&self, plan: &AnyPlan, result: &Outcome, search: Search, run: RunVariant<'_>) -> Diagnosis {
         explain::culprit::find(plan, result, search, run)
     }
 
-    fn suspects(&self, plan: &AnyPlan, result: &RunResult) -> Vec<Suspect> {
+    fn suspects(&self, plan: &AnyPlan, result: &Outcome) -> Vec<Suspect> {
         explain::suspects::list(&plan.typed(), result)
     }
 
@@ -255,7 +254,7 @@ impl Backend for Installed {
         plan.erase_plan(known::without_steps(&plan.typed(), positions))
     }
 
-    fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
+    fn explain(&self, plan: &AnyPlan, result: &Outcome, depth: Depth) -> Vec<String> {
         let plan = plan.typed();
         let stall_lines = used::RunNotes::from_result(result).stalls.lines(!plan.steps.is_empty());
         [stall_lines, explain::report_lines(&plan, result, depth)].concat()
@@ -265,7 +264,7 @@ impl Backend for Installed {
         script::reproduction_script(&plan.typed())
     }
 
-    fn test_output(&self, result: &RunResult) -> Vec<String> {
+    fn test_output(&self, result: &Outcome) -> Vec<String> {
         explain::test_output(result)
     }
 

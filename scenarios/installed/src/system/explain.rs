@@ -13,12 +13,11 @@ pub mod suspects;
 use std::time::Instant;
 
 use harness::{
-    Body, Event, Plan,
+    Body, Event, Outcome, Plan,
     any::Depth,
     losses::{self, Effort},
     plan::Ratio,
     report::Subject,
-    result::RunResult,
     verdict::Verdict,
 };
 use machine::disk::DiskModel;
@@ -53,7 +52,7 @@ const SHRINK_BUDGET_FACTOR: u64 = 10;
 
 /// Returns the report lines that explain a run's failure: for example, whether a missing item
 /// is only late, and which lost writes cause it. `depth` selects the experiments, and limits their extra runs.
-pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) -> Vec<String> {
+pub fn report_lines(plan: &Plan<Installed>, result: &Outcome, depth: Depth) -> Vec<String> {
     let mut lines = network_knob_lines(plan);
     match depth {
         Depth::IfCheap => {
@@ -84,7 +83,7 @@ pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) ->
 
 /// If the user's own test (the `[test]` table) failed the run, returns its output, followed by its threads' stacks if
 /// it hung. Returns nothing for other failures.
-pub fn test_output(result: &RunResult) -> Vec<String> {
+pub fn test_output(result: &Outcome) -> Vec<String> {
     if result.verdict.check != TEST_PASSES {
         return Vec::new();
     }
@@ -101,7 +100,7 @@ pub fn test_output(result: &RunResult) -> Vec<String> {
 }
 
 /// For a saved failing plan that passed in the run with `result`, returns the reasons why the bug might still be there.
-pub fn caveats(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
+pub fn caveats(plan: &Plan<Installed>, result: &Outcome) -> Vec<String> {
     let mut caveats = Vec::new();
     if let Some(test) = &plan.setup.test {
         if result.cases.is_none() {

@@ -5,9 +5,8 @@
 //! `explain/culprit` and `shrink/suspects` use it.
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     plan::{Nanos, On, Step, When},
-    result::RunResult,
     shrink::without_step,
 };
 
@@ -40,7 +39,7 @@ pub struct InjectedFaults<'p> {
 
 impl<'p> InjectedFaults<'p> {
     /// Collects and ranks the faults of the failing run of `plan` that produced `result`.
-    pub fn new(plan: &'p Plan<Installed>, result: &RunResult) -> Self {
+    pub fn new(plan: &'p Plan<Installed>, result: &Outcome) -> Self {
         let notes = RunNotes::from_result(result);
         let timings = &notes.timings;
         let failed_ns = result.verdict.time_ns.saturating_sub(result.stats.began_ns);

@@ -5,7 +5,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use harness::{Plan, evidence::Row, result::RunResult, run::FAULTS_TOOK_EFFECT, system::KnownEntry, verdict::Class};
+use harness::{Outcome, Plan, evidence::Row, run::FAULTS_TOOK_EFFECT, system::KnownEntry, verdict::Class};
 
 use super::{explain::cause, shrink::sweeps};
 use crate::{
@@ -18,21 +18,21 @@ use crate::{
 };
 
 /// Runs a changed plan.
-type RunControl<'a> = &'a dyn Fn(&Plan<Installed>) -> RunResult;
+type RunControl<'a> = &'a dyn Fn(&Plan<Installed>) -> Outcome;
 
 /// The result of removing the faults that one `caused by` part names.
 enum Control {
     /// The failure needs them.
     Passes,
     /// This plan without them still fails, perhaps because it hits known bugs twice.
-    Fails(Box<(Plan<Installed>, RunResult)>),
+    Fails(Box<(Plan<Installed>, Outcome)>),
     ProvesNothing,
 }
 
 /// Compares a run's failures with the system file's `known` list. If entries accept them all, stores the causes that
 /// control runs confirm in `result`, and adds the note of the first entry to its hints. Otherwise the first failure
 /// without an entry becomes the verdict, and gets the notes of the entries that it resembles.
-pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: RunControl<'_>) {
+pub fn identify(plan: &Plan<Installed>, result: &mut Outcome, run_control: RunControl<'_>) {
     if !result.verdict.class.is_violation() {
         return;
     }
@@ -85,7 +85,7 @@ pub fn identify(plan: &Plan<Installed>, result: &mut RunResult, run_control: Run
 /// Returns an entry that accepts one failure of a run, and the `caused by` parts that control runs confirmed.
 fn accepting_entry<'p>(
     plan: &'p Plan<Installed>,
-    result: &RunResult,
+    result: &Outcome,
     fingerprint: &str,
     run_control: RunControl<'_>,
 ) -> Option<(&'p KnownEntry, Vec<String>)> {
@@ -124,7 +124,7 @@ fn accepting_entry<'p>(
 /// Tests whether the failure needs the faults that match `part`.
 fn remove_part(
     plan: &Plan<Installed>,
-    result: &RunResult,
+    result: &Outcome,
     fingerprint: &str,
     part: &str,
     run_control: RunControl<'_>,
@@ -139,7 +139,7 @@ fn remove_part(
         return Control::ProvesNothing;
     }
 
-    let fails_alike = |other: &RunResult| other.failures.iter().any(|failure| failure.fingerprint == fingerprint);
+    let fails_alike = |other: &Outcome| other.failures.iter().any(|failure| failure.fingerprint == fingerprint);
     // A fault that did nothing in the real run could take the place of the removed ones, and hit the same bug.
     let is_unused_fault = |position: &usize| {
         let kind = plan.steps[*position].action.step_kind();
@@ -164,7 +164,7 @@ fn remove_part(
 }
 
 /// Whether the step with this number, counted from 1, had no effect in a run.
-fn is_idle(result: &RunResult, number: usize) -> bool {
+fn is_idle(result: &Outcome, number: usize) -> bool {
     result.evidence.count(&Row::Needless(number)) > 0 || result.stats.idle_steps.iter().any(|idle| idle.step == number)
 }
 

@@ -11,7 +11,7 @@ pub mod rounds;
 mod suspects;
 pub mod sweeps;
 
-use harness::{Plan, result::RunResult};
+use harness::{Outcome, Plan};
 
 use crate::spec::Installed;
 
@@ -23,7 +23,7 @@ pub type Candidate = (String, Plan<Installed>);
 ///
 /// If a `sweep` step, which tries a power loss at many points, found the failure, the only candidate replaces that step
 /// with the one power loss that fails.
-pub fn candidates(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn candidates(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     if let Some(without_sweep) = sweeps::with_single_power_loss(plan, result) {
         return vec![("one power loss in the place of the sweep".to_owned(), without_sweep)];
     }

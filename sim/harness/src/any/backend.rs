@@ -13,9 +13,9 @@ use super::{AnyPlan, AnySystem, PlanningResult};
 use crate::{
     error::Refused,
     evidence::{Evidence, Term},
+    outcome::{Outcome, cause::GuiltyStep},
     plan::{Needs, RecordedFailure},
     registry::Entry,
-    result::{RunResult, cause::GuiltyStep},
     run::{Coverage, LeftOut, RunOptions},
     scenario::GenerateOptions,
     system::PlansFor,
@@ -29,7 +29,7 @@ use crate::{
 pub trait Backend: Sync {
     /// Runs one plan. If `limit` is set, the run should stop after that much real time, and report what was still
     /// running.
-    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome {
         plan.system.typed.run(plan, options, limit)
     }
 
@@ -56,7 +56,7 @@ pub trait Backend: Sync {
     /// For a failing plan that chains many rounds (groups of steps that each combine a cluster condition, an activity
     /// and a fault), returns a plan with only the round that failed. Returns `None` if there is no such round to single
     /// out.
-    fn failing_round(&self, _plan: &AnyPlan, _result: &RunResult) -> Option<AnyPlan> {
+    fn failing_round(&self, _plan: &AnyPlan, _result: &Outcome) -> Option<AnyPlan> {
         None
     }
 
@@ -115,13 +115,13 @@ pub trait Backend: Sync {
 
     /// Returns the names of the host files that a failing run used. The saved plan records their hashes, so that
     /// `replay` can report which ones changed.
-    fn used_files(&self, _result: &RunResult) -> Vec<String> {
+    fn used_files(&self, _result: &Outcome) -> Vec<String> {
         Vec::new()
     }
 
     /// Returns the names of the host files whose modification times a failing run saw. The saved plan records those
     /// times, so that `replay` can report which ones changed.
-    fn timed_files(&self, _result: &RunResult) -> Vec<String> {
+    fn timed_files(&self, _result: &Outcome) -> Vec<String> {
         Vec::new()
     }
 
@@ -138,7 +138,7 @@ pub trait Backend: Sync {
 
     /// Returns the file names that programs can see in the system file's directory: those that the run with `result`
     /// saw, or the current ones if `result` is `None`.
-    fn directory_listing(&self, _setup: &AnyPlan, _result: Option<&RunResult>) -> Vec<String> {
+    fn directory_listing(&self, _setup: &AnyPlan, _result: Option<&Outcome>) -> Vec<String> {
         Vec::new()
     }
 
@@ -167,11 +167,11 @@ pub trait Backend: Sync {
     /// After a failure of the user's own test suite, adds test cases to `needs`, the conditions that a later pass must
     /// meet. The later run must then really pass those cases, rather than skip them. It also adds variables that the
     /// test reads.
-    fn add_test_needs(&self, _plan: &AnyPlan, _result: &RunResult, _needs: &mut Needs) {}
+    fn add_test_needs(&self, _plan: &AnyPlan, _result: &Outcome, _needs: &mut Needs) {}
 
     /// Returns the conditions of a saved plan's original failure (`needs.had`), such as its workload, that the run with
     /// `result` did not meet. If there are any, a pass does not show that the bug is fixed.
-    fn unmet_needs(&self, _plan: &AnyPlan, _result: &RunResult, _needs: &Needs) -> Vec<Term> {
+    fn unmet_needs(&self, _plan: &AnyPlan, _result: &Outcome, _needs: &Needs) -> Vec<Term> {
         Vec::new()
     }
 
@@ -182,7 +182,7 @@ pub trait Backend: Sync {
 
     /// Returns variants of a failing plan that may show its bug with more seeds, the most promising first. They differ
     /// from it only in their knobs and steps.
-    fn stronger_plans(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<StrongerPlan> {
+    fn stronger_plans(&self, _plan: &AnyPlan, _result: &Outcome) -> Vec<StrongerPlan> {
         Vec::new()
     }
 
@@ -205,24 +205,24 @@ pub trait Backend: Sync {
 
     /// Returns the plan to save for `result`. A run may settle a choice that its plan left open, which a replay must
     /// then make in the same way.
-    fn plan_as_run(&self, plan: &AnyPlan, _result: &RunResult) -> AnyPlan {
+    fn plan_as_run(&self, plan: &AnyPlan, _result: &Outcome) -> AnyPlan {
         plan.clone()
     }
 
     /// Returns the plan for the run that checks whether `result` repeats, if it differs from the first run's `plan`.
     /// Both are in text form.
-    fn plan_for_second_run(&self, _plan: &str, _result: &RunResult) -> Option<String> {
+    fn plan_for_second_run(&self, _plan: &str, _result: &Outcome) -> Option<String> {
         None
     }
 
     /// For a saved failing plan that now passes, returns sentences that say what this pass does not prove.
-    fn caveats(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<String> {
+    fn caveats(&self, _plan: &AnyPlan, _result: &Outcome) -> Vec<String> {
         Vec::new()
     }
 
     /// If a run failed because it hung, returns the simulated time at which to halt it so that a debugger sees the
     /// hang.
-    fn hangs_at_ns(&self, _result: &RunResult) -> Option<u64> {
+    fn hangs_at_ns(&self, _result: &Outcome) -> Option<u64> {
         None
     }
 
@@ -241,12 +241,12 @@ pub trait Backend: Sync {
     /// fingerprint, and contain no commas.
     ///
     /// Returns `None` if fingerprints alone distinguish this system's failures.
-    fn possible_causes(&self, _plan: &AnyPlan, _result: &RunResult) -> Option<Vec<String>> {
+    fn possible_causes(&self, _plan: &AnyPlan, _result: &Outcome) -> Option<Vec<String>> {
         None
     }
 
     /// Returns the parts after `when` of the `known` entry to suggest for a shrunk plan.
-    fn suggested_cause(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+    fn suggested_cause(&self, plan: &AnyPlan, result: &Outcome) -> Vec<String> {
         self.possible_causes(plan, result).unwrap_or_default()
     }
 
@@ -258,13 +258,13 @@ pub trait Backend: Sync {
 
     /// Returns plans with fewer steps that `shrink` tries before its general search, each with a description of the
     /// change.
-    fn shrink_shortcuts(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<(String, AnyPlan)> {
+    fn shrink_shortcuts(&self, _plan: &AnyPlan, _result: &Outcome) -> Vec<(String, AnyPlan)> {
         Vec::new()
     }
 
     /// Returns variants of a shrunk plan whose faults wait for an event instead of a fixed time, so that they survive
     /// changes in timing. The most robust one comes first, and each comes with a description of the change.
-    fn event_anchored_plans(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<(String, AnyPlan)> {
+    fn event_anchored_plans(&self, _plan: &AnyPlan, _result: &Outcome) -> Vec<(String, AnyPlan)> {
         Vec::new()
     }
 
@@ -280,12 +280,12 @@ pub trait Backend: Sync {
     }
 
     /// Searches for the step that causes a violation, by passing variants of its plan to `run`.
-    fn find_cause(&self, _plan: &AnyPlan, _result: &RunResult, _search: Search, _run: RunVariant<'_>) -> Diagnosis {
+    fn find_cause(&self, _plan: &AnyPlan, _result: &Outcome, _search: Search, _run: RunVariant<'_>) -> Diagnosis {
         Diagnosis::default()
     }
 
     /// Returns the steps of a failing run that may be its cause.
-    fn suspects(&self, plan: &AnyPlan, result: &RunResult) -> Vec<Suspect> {
+    fn suspects(&self, plan: &AnyPlan, result: &Outcome) -> Vec<Suspect> {
         let has_effect = |position: usize| !result.stats.idle_steps.iter().any(|idle| idle.step == position + 1);
         let descriptions = plan.system.typed.step_descriptions(plan).into_iter().enumerate();
         let effective = descriptions.filter(|(position, _)| has_effect(*position));
@@ -298,7 +298,7 @@ pub trait Backend: Sync {
     }
 
     /// Returns report lines that explain why a run failed. This may perform more runs, as far as `depth` allows.
-    fn explain(&self, plan: &AnyPlan, _result: &RunResult, depth: Depth) -> Vec<String> {
+    fn explain(&self, plan: &AnyPlan, _result: &Outcome, depth: Depth) -> Vec<String> {
         match depth {
             Depth::IfCheap | Depth::Full => plan.system.typed.explain(plan),
             // The failure's report already included the explanation, so `shrink` does not repeat it.
@@ -313,7 +313,7 @@ pub trait Backend: Sync {
     }
 
     /// Returns the lines that the user's own test printed, if that test is why the run failed.
-    fn test_output(&self, _result: &RunResult) -> Vec<String> {
+    fn test_output(&self, _result: &Outcome) -> Vec<String> {
         Vec::new()
     }
 
@@ -341,7 +341,7 @@ pub type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> PlanningResult 
 
 /// Runs a variant of a failing plan, and collects its story if the flag is set. Returns `None` if the command is
 /// interrupted or out of time.
-pub type RunVariant<'a> = &'a mut dyn FnMut(&AnyPlan, bool) -> Option<RunResult>;
+pub type RunVariant<'a> = &'a mut dyn FnMut(&AnyPlan, bool) -> Option<Outcome>;
 
 /// A variant of a failing plan that may be a better regression test.
 #[derive(Clone)]
@@ -397,7 +397,7 @@ pub struct CutPlan {
     /// The shorter plan.
     pub plan: AnyPlan,
     /// The result of its run, whose fingerprint may differ from the original one.
-    pub result: RunResult,
+    pub result: Outcome,
     /// The position of the suspected step in the shorter plan.
     pub suspect: usize,
 }

@@ -10,11 +10,11 @@ use crate::{
     evidence::{Evidence, Row},
     failure::FailureDetails,
     migrate::kernel,
+    outcome::Outcome,
     plan::{
         Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, file_times::FileTimes, files::UsedFiles,
         measured::MeasuredTest, written::WrittenBytes,
     },
-    result::RunResult,
     system::{KnownEntry, Planner, Setup as _, System},
     verdict::Verdict,
 };
@@ -254,7 +254,7 @@ impl AnyPlan {
 
     /// Returns the conditions under which a run of this plan failed, such as the steps that took effect. A later pass
     /// counts only if it meets the same conditions.
-    pub(crate) fn needs_from_run(&self, result: &RunResult) -> Needs {
+    pub(crate) fn needs_from_run(&self, result: &Outcome) -> Needs {
         let evidence = &result.evidence;
         let is_unneeded = |step: usize| {
             evidence.count(&Row::Needless(step)) > 0 || result.stats.idle_steps.iter().any(|idle| idle.step == step)
@@ -290,7 +290,7 @@ impl AnyPlan {
     /// Returns the text to save after a run: the plan, followed by the `[recorded]` tables. They hold the verdict, the
     /// hashes of the files that the run used and, for a violation, its details and conditions. `build` identifies the
     /// Reenact build that ran the plan.
-    pub(crate) fn to_saved_text(&self, result: &RunResult, build: &str) -> String {
+    pub(crate) fn to_saved_text(&self, result: &Outcome, build: &str) -> String {
         let recorded = Recorded::of(&result.verdict, build);
         let mut text = Self { recorded: Some(recorded), ..self.system.backend.plan_as_run(self, result) }.to_string();
 
@@ -313,7 +313,7 @@ impl AnyPlan {
     }
 
     /// Returns a line for each way in which a run by the Reenact build `build` differs from the recorded one.
-    pub(crate) fn differences_from_recorded(&self, result: &RunResult, build: &str) -> Vec<String> {
+    pub(crate) fn differences_from_recorded(&self, result: &Outcome, build: &str) -> Vec<String> {
         let Some(recorded) = &self.recorded else { return Vec::new() };
         let mut differences = recorded.differences(&result.verdict, build);
         // Another build may run the plan differently, but if its trace is the same, the bytes must be too. A run with
@@ -353,7 +353,7 @@ impl AnyPlan {
 
     /// Returns labels for the parts of this plan that may have caused the failure in `result`. Returns `None` if the
     /// run found no violation, or if the system does not [distinguish causes](super::Backend::possible_causes).
-    pub(crate) fn possible_causes(&self, result: &RunResult) -> Option<Vec<String>> {
+    pub(crate) fn possible_causes(&self, result: &Outcome) -> Option<Vec<String>> {
         if !result.verdict.class.is_violation() {
             return None;
         }

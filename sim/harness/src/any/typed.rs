@@ -16,9 +16,9 @@ use crate::{
         readable,
     },
     migrate::Renamed,
+    outcome::Outcome,
     plan::{Knobs, On, Place, Plan, PlanError, Remark, When, step::describe_step},
     registry::{self, List},
-    result::RunResult,
     run::{LeftOut, RunOptions},
     scenario::{self, GenerateOptions},
     shrink::{self, Attempt, Search},
@@ -31,7 +31,7 @@ use crate::{
 /// the setup matters.
 pub(crate) trait TypedOperations: Sync {
     /// Runs a plan, within a real-time `limit` if there is one.
-    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult;
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome;
     /// See [`System::explain`].
     fn explain(&self, plan: &AnyPlan) -> Vec<String>;
     /// See [`System::refuse_system_file`].
@@ -165,7 +165,7 @@ pub(crate) struct Simplification {
 }
 
 impl<S: System> TypedOperations for PhantomData<S> {
-    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome {
         match limit {
             Some(limit) => S::run_within(&plan.typed(), options, limit),
             None => S::run(&plan.typed(), options),

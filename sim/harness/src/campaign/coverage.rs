@@ -24,8 +24,8 @@ use crate::{
     fact_shares,
     known::{self, KNOWN},
     obligations::{self, Obligation},
+    outcome::Outcome,
     questions::regression_plan::NEEDS_MET,
-    result::RunResult,
     run::{Asked, Coverage, RunStats},
     verdict::Class,
 };
@@ -81,7 +81,7 @@ pub struct RunRecord {
 impl RunRecord {
     /// Builds the record of a finished run. `known` lists the failures that the user accepts. `is_spot_checked` is left
     /// false, because only the caller knows whether the run was repeated.
-    pub(crate) fn new(plan: &AnyPlan, result: &RunResult, known: &[known::KnownEntry]) -> Self {
+    pub(crate) fn new(plan: &AnyPlan, result: &Outcome, known: &[known::KnownEntry]) -> Self {
         let verdict = &result.verdict;
         let mut evidence = result.evidence.clone();
         evidence.take_used_files();

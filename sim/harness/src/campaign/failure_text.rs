@@ -12,6 +12,7 @@ use crate::{
     cases::TEST_CHECKER,
     failure::{ReportedFailure, SubjectKind},
     known,
+    outcome::Outcome,
     plan::{Nanos, written::WrittenBytes},
     pool::{FinishedJob, interrupt},
     questions::explanation::{cheap_experiments, experiments},
@@ -20,7 +21,6 @@ use crate::{
         blame::{self, Blame},
         cause, sentence,
     },
-    result::RunResult,
     text::{BAR, continued, guarded, inline},
     verdict::Class,
 };
@@ -38,7 +38,7 @@ const SHORT_REPORT_EVENTS: usize = 10;
 const EVENTS_AFTER_CAUSE: usize = 3;
 
 /// Returns the full report of a failed run: a title that identifies the run, followed by [`full_report_body`].
-pub fn full_report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+pub fn full_report(plan: &AnyPlan, result: &Outcome, stderr: &str) -> String {
     let title = violation_title(plan, result).unwrap_or_else(|| format!("{}: {}", result.verdict.class, plan.title()));
     format!("{title}\n{}", full_report_body(plan, result, stderr))
 }
@@ -51,7 +51,7 @@ pub fn full_report_with_control(plan: &AnyPlan, done: &FinishedJob) -> String {
 
 /// Returns the short report of a failed run for the terminal: a title that identifies the run, followed by
 /// [`short_report_body`].
-pub fn short_report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+pub fn short_report(plan: &AnyPlan, result: &Outcome, stderr: &str) -> String {
     let title = violation_title(plan, result)
         .unwrap_or_else(|| format!("{}: {}", class_label(result.verdict.class), plan.title()));
     format!("{title}\n{}", short_report_body(plan.system, result, stderr))
@@ -59,7 +59,7 @@ pub fn short_report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String 
 
 /// Returns the title of a violation's report, such as "safety violation with seed 7 (scenario faults)". Returns `None`
 /// if the verdict is not a violation.
-fn violation_title(plan: &AnyPlan, result: &RunResult) -> Option<String> {
+fn violation_title(plan: &AnyPlan, result: &Outcome) -> Option<String> {
     let verdict = &result.verdict;
     if !verdict.class.is_violation() {
         return None;
@@ -93,7 +93,7 @@ pub fn class_label(class: Class) -> &'static str {
 
 /// Returns the indented description of a failed run: one wrapped sentence, or the whole error message if the run has no
 /// verdict.
-pub fn message(system: &AnySystem, result: &RunResult) -> String {
+pub fn message(system: &AnySystem, result: &Outcome) -> String {
     let verdict = &result.verdict;
     match verdict.class {
         Class::Harness => format!("  {}: {}\n", inline(&verdict.check), continued(&verdict.detail, "  ")),
@@ -103,7 +103,7 @@ pub fn message(system: &AnySystem, result: &RunResult) -> String {
 
 /// Returns the short report of a failed run without its title: the message, the events that led to it, the worker's and
 /// the test's output, the fingerprint, and the position in the trace.
-pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
+pub fn short_report_body(system: &AnySystem, result: &Outcome, stderr: &str) -> String {
     let verdict = &result.verdict;
     let mut text = message(system, result) + &indented(&cause::headline(result));
 
@@ -142,14 +142,14 @@ pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -
 
 /// Returns the report line that says where the second run of a failure wrote different bytes, or an empty string if it
 /// wrote the same ones.
-fn differing_writes_line(result: &RunResult) -> String {
+fn differing_writes_line(result: &Outcome) -> String {
     let difference = WrittenBytes::describe_difference(&result.differing_writes);
     difference.map(|difference| format!("  in a second run, {}\n", inline(&difference))).unwrap_or_default()
 }
 
 /// Returns the simulated time at which a run failed or ended. Like all times in a report, it counts from the plan's
 /// first step.
-fn verdict_time(result: &RunResult) -> Nanos {
+fn verdict_time(result: &Outcome) -> Nanos {
     Nanos(result.verdict.time_ns.saturating_sub(result.stats.began_ns))
 }
 
@@ -163,7 +163,7 @@ pub fn involved_operations(done: &FinishedJob) -> String {
 
 /// Returns the report section with the output of the user's test, if that test failed. Each line is prefixed with `|`,
 /// so that CI servers do not interpret it as a command.
-fn test_output_section(system: &AnySystem, result: &RunResult) -> String {
+fn test_output_section(system: &AnySystem, result: &Outcome) -> String {
     let quote = |line: &String| format!("{BAR}{line}").trim_end().to_owned();
     let lines: Vec<String> = system.backend.test_output(result).iter().map(quote).collect();
     let mut text = String::new();
@@ -185,7 +185,7 @@ fn wrap(text: &str) -> Vec<String> {
 
 /// Appends the run's failures besides the verdict. It leaves out further test cases and lines of a state, which the
 /// verdict's message or the list of cases already names.
-fn append_other_failures(text: &mut String, result: &RunResult) {
+fn append_other_failures(text: &mut String, result: &Outcome) {
     let is_named = |failure: &ReportedFailure| {
         let kind = failure.details.subject.as_ref().map(|subject| subject.kind);
         failure.check == result.verdict.check && matches!(kind, Some(SubjectKind::Line))
@@ -206,7 +206,7 @@ fn append_section(text: &mut String, title: &str, lines: &[impl AsRef<str>]) {
 
 /// Returns the full report of a failed run without its title: the checker, message, fingerprint, faults, the whole
 /// timeline, and the captured output.
-pub fn full_report_body(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+pub fn full_report_body(plan: &AnyPlan, result: &Outcome, stderr: &str) -> String {
     let verdict = &result.verdict;
     let mut text = String::new();
     let mut row = |name: &str, value: &str| {
@@ -251,7 +251,7 @@ pub fn full_report_body(plan: &AnyPlan, result: &RunResult, stderr: &str) -> Str
 
 /// Returns the report section with a shell script that repeats a violating plan's operations on a real server. It is
 /// empty if the run is not a violation, or the plan has no such operations.
-fn script_section(plan: &AnyPlan, result: &RunResult) -> String {
+fn script_section(plan: &AnyPlan, result: &Outcome) -> String {
     let mut text = String::new();
     if result.verdict.class.is_violation() {
         append_section(
@@ -266,19 +266,19 @@ fn script_section(plan: &AnyPlan, result: &RunResult) -> String {
 /// Returns the report lines that explain a violation, such as the lost writes that cause it, followed by a shell script
 /// that repeats the plan's operations on a real server. The system searches for an explanation only if that is cheap.
 /// Even so, it can take many runs, so only reports that a person reads include it.
-pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
+pub fn explanation(plan: &AnyPlan, result: &Outcome) -> String {
     format_explanation(plan, result, &cheap_experiments(plan, result))
 }
 
 /// Returns the report lines that explain a violation, followed by a shell script that repeats the plan's operations on
 /// a real server. The system may do as many extra runs as `depth` allows. Returns an empty string for other verdicts,
 /// and after an interruption.
-pub fn explanation_with_depth(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
+pub fn explanation_with_depth(plan: &AnyPlan, result: &Outcome, depth: Depth) -> String {
     format_explanation(plan, result, &experiments(plan, result, depth))
 }
 
 /// Formats the results of experiments, followed by the plan's shell script. Returns nothing after an interruption.
-pub(crate) fn format_explanation(plan: &AnyPlan, result: &RunResult, lines: &[String]) -> String {
+pub(crate) fn format_explanation(plan: &AnyPlan, result: &Outcome, lines: &[String]) -> String {
     if interrupt::happened() {
         return String::new();
     }
@@ -286,7 +286,7 @@ pub(crate) fn format_explanation(plan: &AnyPlan, result: &RunResult, lines: &[St
 }
 
 /// Returns the report section that names a failure's cause, or nothing if no experiment has tested one.
-pub(crate) fn tested_cause_lines(result: &RunResult) -> String {
+pub(crate) fn tested_cause_lines(result: &Outcome) -> String {
     if result.has_tested_cause() { indented(&cause::headline(result)) } else { String::new() }
 }
 

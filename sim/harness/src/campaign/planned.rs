@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use crate::{
     any::{AnyPlan, PlanningResult},
     explored,
+    outcome::Outcome,
     pool::{FinishedJob, NOT_REPEATABLE, Pool, WORKER_LOST, worker::Job},
-    result::RunResult,
     run::{RUN_TIMEOUT, RunOptions},
     verdict::Class,
 };
@@ -114,7 +114,7 @@ fn finish_job(planned: PlanningResult, mut done: FinishedJob) -> (AnyPlan, Finis
         Ok(plan) => plan,
         Err(unplanned) => {
             if done.result.verdict.class != Class::Harness {
-                done.result = RunResult::harness("survey", unplanned.why);
+                done.result = Outcome::harness("survey", unplanned.why);
                 done.history = None;
             }
             unplanned.recording
@@ -127,8 +127,8 @@ fn finish_job(planned: PlanningResult, mut done: FinishedJob) -> (AnyPlan, Finis
 }
 
 /// Whether a run ended without a verdict while it was still setting up the system, before the plan's steps began.
-fn is_setup_failure(result: &RunResult) -> bool {
-    let RunResult { verdict, stats, .. } = result;
+fn is_setup_failure(result: &Outcome) -> bool {
+    let Outcome { verdict, stats, .. } = result;
     // The pool creates these results itself, and does not know how far the run got.
     let is_from_pool = stats.steps == 0 && [NOT_REPEATABLE, RUN_TIMEOUT, WORKER_LOST].contains(&verdict.check.as_str());
     verdict.class == Class::Harness && stats.began_ns == 0 && !is_from_pool

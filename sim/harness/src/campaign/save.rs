@@ -16,6 +16,7 @@ use anyhow::Context;
 use crate::{
     any::AnyPlan,
     campaign::{failure_text, overwrite::OutputKind},
+    outcome::Outcome,
     plan::{Nanos, vocabulary::HAND_WRITTEN},
     pool::FinishedJob,
     report::{
@@ -23,7 +24,6 @@ use crate::{
         blame::Blame,
         page::{Others, Page},
     },
-    result::RunResult,
 };
 
 /// The extension of the temporary file that [`write_atomically`] fills before it renames it. A killed process can leave
@@ -217,7 +217,7 @@ pub fn write_html(
     out: &Path,
     plan_file: &Path,
     plan: &AnyPlan,
-    result: &RunResult,
+    result: &Outcome,
     history: &RunHistory,
     others: &Others,
     blame: Option<&Blame>,

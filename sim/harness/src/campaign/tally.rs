@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::{
     any::AnyPlan,
     campaign::coverage::{RunRecord, Totals},
-    result::RunResult,
+    outcome::Outcome,
     run::FAULTS_TOOK_EFFECT,
     verdict::{self, Class},
 };
@@ -116,7 +116,7 @@ impl TallyRow {
 
 impl Tally {
     /// Counts a finished run, both in the totals and in the row of its scenario.
-    pub(crate) fn add(&mut self, plan: &AnyPlan, result: &RunResult) {
+    pub(crate) fn add(&mut self, plan: &AnyPlan, result: &Outcome) {
         let stats = &result.stats;
         let class = result.verdict.class;
         let run = RunRecord::new(plan, result, &plan.body.known_failures);

@@ -10,7 +10,6 @@ pub const RACE_DELAY_MAX: Nanos = Nanos::millis(1);
 
 /// The result of rerunning a failing test case.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Diagnosis {
     /// The source of variation that the failure depends on.
     pub cause: Cause,
@@ -24,7 +23,6 @@ pub struct Diagnosis {
 /// The diagnosis of a test failure. The summary lists failures in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Cause {
     /// The failure occurs in every run, also outside the simulation.
     Always,

@@ -24,8 +24,8 @@ use crate::{
     costs::{Change, Comparison, RUNS_MIN, TIME, WAITING},
     error::Refused,
     exit,
+    outcome::Outcome,
     pool::{Pool, worker::Job},
-    result::RunResult,
     scenario::GenerateOptions,
     text::counted,
     verdict::Class,
@@ -118,8 +118,8 @@ struct PlanCounts {
 /// Adds the costs of each plan that passes on both the old and the new side to `comparison`, and returns how many plans
 /// passed where. Both slices are in plan order. An unarmed run, which missed what it was meant to test, counts as
 /// passing here.
-fn add_costs(comparison: &mut Comparison, old_results: &[RunResult], new_results: &[RunResult]) -> PlanCounts {
-    let passes = |result: &RunResult| matches!(result.verdict.class, Class::Pass | Class::Unarmed);
+fn add_costs(comparison: &mut Comparison, old_results: &[Outcome], new_results: &[Outcome]) -> PlanCounts {
+    let passes = |result: &Outcome| matches!(result.verdict.class, Class::Pass | Class::Unarmed);
     let mut counts = PlanCounts::default();
     for (old, new) in old_results.iter().zip(new_results) {
         if !passes(old) {
@@ -179,7 +179,7 @@ struct Side {
 impl Side {
     /// Runs the plans on this side, and returns their results in plan order. Returns an error if the pool fails, or if
     /// no run reaches a verdict.
-    fn run(&self, plans: &[AnyPlan], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<RunResult>> {
+    fn run(&self, plans: &[AnyPlan], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<Outcome>> {
         let mut results = BTreeMap::new();
         let jobs = (0..).zip(plans).map(|(number, plan)| match &self.setup {
             Some(setup) => Job::new(number, &plan.system.backend.rebase(plan, setup).0),

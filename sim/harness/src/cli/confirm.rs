@@ -37,7 +37,7 @@ use crate::{
         regression_plan::{RETRY_SEEDS, RegressionPlan, may_hide_failure},
         regression_test::{
             MISS_CHANCE, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup, run_seeds,
-            trial::{self, FIX_SEEDS, Goal, Outcome, Trial},
+            trial::{self, FIX_SEEDS, Goal, Trial},
         },
     },
     text::{counted, inline},
@@ -222,9 +222,10 @@ fn run_test(
     })?;
     let [trial] = trials;
     results.sightings.passes = trial.passes();
-    results.is_ruled_out = trial.outcome() == Outcome::RuledOut;
+    results.is_ruled_out = trial.conclusion() == trial::Conclusion::RuledOut;
     results.caveats += &trial.aim_lines();
-    if trial.has_enough_passes() && trial.outcome() == Outcome::ProvesNothing && !trial.may_hide_failure() {
+    if trial.has_enough_passes() && trial.conclusion() == trial::Conclusion::ProvesNothing && !trial.may_hide_failure()
+    {
         results.caveats += "the runs at other events did not finish; raise --budget or --run-timeout\n";
     }
     Ok(results)

@@ -27,9 +27,9 @@ use crate::{
         tested::{Paths, TestedSystem},
     },
     exit,
+    outcome::Outcome,
     plan::written::WrittenBytes,
     pool::{Pool, worker::Job},
-    result::RunResult,
     run::RunOptions,
     scenario::GenerateOptions,
     text::inline,
@@ -92,7 +92,7 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let plans = tested.plans(scenarios, args.seeds, &generate)?;
 
     let bar = progress::bar(2 * plans.len() as u64);
-    let run_pass = |order: Vec<usize>, uses_cache| -> std::io::Result<BTreeMap<u64, RunResult>> {
+    let run_pass = |order: Vec<usize>, uses_cache| -> std::io::Result<BTreeMap<u64, Outcome>> {
         let mut results = BTreeMap::new();
         let job = |i: usize| Job::new(i as u64, &plans[i]);
         args.pool(tested.system, uses_cache).run(order.into_iter().map(job), |done| {
@@ -117,7 +117,7 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
         // Combine the hashes in plan order, so that the result does not depend on the number of workers.
         combined_hash = combined_hash.rotate_left(7) ^ a.trace_hash;
         let different_bytes = WrittenBytes::describe_difference(&a.writes_differing_from(b));
-        let without_written = |result: &RunResult| RunResult { written: None, ..result.clone() };
+        let without_written = |result: &Outcome| Outcome { written: None, ..result.clone() };
         if different_bytes.is_none() && without_written(a) == without_written(b) {
             // Two runs that never started are equal too, but prove nothing.
             if a.verdict.class == Class::Harness {
@@ -130,7 +130,7 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
             continue;
         }
         differing += 1;
-        let describe = |result: &RunResult| {
+        let describe = |result: &Outcome| {
             format!("{} at step {}, trace {:016x}", result.verdict.class, result.verdict.step, result.trace_hash)
         };
         output::print_guarded(&format!(

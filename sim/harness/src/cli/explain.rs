@@ -16,10 +16,10 @@ use crate::{
     },
     exit,
     experiment::{Counts, Experiment, Variant},
+    outcome::Outcome,
     pool::{Pool, interrupt},
     questions::{blame, comparison_runs},
     report::{RunHistory, page::Share},
-    result::RunResult,
     run::{Redraw, RunOptions},
     text::{continued, inline},
 };
@@ -101,7 +101,7 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
 fn measure_failure_rates(
     pool: &Pool,
     plan: &AnyPlan,
-    failing: &RunResult,
+    failing: &Outcome,
     history: &RunHistory,
     runs: u64,
 ) -> anyhow::Result<Vec<Share>> {

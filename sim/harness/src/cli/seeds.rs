@@ -4,7 +4,6 @@ use std::str::FromStr;
 
 /// The seeds from `first` to `last`, both included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Seeds {
     /// The first seed.
     pub first: u64,

@@ -20,6 +20,7 @@ use crate::{
     },
     error::Refused,
     exit, known,
+    outcome::Outcome,
     plan::Nanos,
     pool::{self, Pool, interrupt},
     questions::{
@@ -28,7 +29,6 @@ use crate::{
         shrinker::{INTERRUPTED_CHECK, Shrinker},
         shrunk::ShrunkPlan,
     },
-    result::RunResult,
     text::{self, counted},
     verdict::Class,
 };
@@ -220,7 +220,7 @@ fn progress_line(shrunk: &ShrunkPlan, original_steps: usize) -> String {
 
 /// Explains why a plan whose run gave no violation cannot be shrunk: it is nondeterministic, reached no verdict, or
 /// does not fail.
-fn why_not_shrinkable(system: &AnySystem, result: &RunResult) -> String {
+fn why_not_shrinkable(system: &AnySystem, result: &Outcome) -> String {
     let verdict = &result.verdict;
     match verdict.class {
         Class::Harness if verdict.check == pool::NOT_REPEATABLE => format!(

@@ -33,7 +33,6 @@ const BLAME_SIMULATION_SEEDS_MIN: usize = 10;
 /// The arguments for the runs of a test.
 #[derive(clap::Args)]
 #[group(id = "runs")]
-#[non_exhaustive]
 pub struct Args {
     /// Runs a single seed
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
@@ -77,7 +76,6 @@ impl Args {
 
 /// The diagnosis of a test that failed with every seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Always {
     /// The test passes in a run without delays, so it is flaky.
     CanPass,

@@ -22,7 +22,6 @@ use crate::{
 
 /// The directories with the releases to test.
 #[derive(clap::Args, Clone, Default)]
-#[non_exhaustive]
 pub struct Paths {
     /// Tests the release in this directory, by putting it first in every machine's `PATH`
     #[arg(long, value_name = "DIR")]

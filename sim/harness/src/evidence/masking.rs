@@ -5,10 +5,10 @@
 use super::{Assertion, Row, Term};
 use crate::{
     failure::SubjectKind,
-    result::{RunResult, Story},
+    outcome::{Outcome, Story},
 };
 
-impl RunResult {
+impl Outcome {
     /// Applies `change` to each string that may contain a program's output, for example to mask secrets. The `history`,
     /// `state` and `notes` fields are left unchanged.
     pub fn change_texts(&mut self, change: &dyn Fn(&str) -> String) {

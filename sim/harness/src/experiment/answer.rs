@@ -1,6 +1,6 @@
 //! Says how a rerun relates to the original failure.
 
-use crate::{pool, result::RunResult, verdict::Class};
+use crate::{outcome::Outcome, pool, verdict::Class};
 
 /// The meaning of a rerun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +44,8 @@ pub(super) struct Symptom {
 }
 
 impl Symptom {
-    pub fn from_result(result: &RunResult) -> Self {
-        let RunResult { verdict, confirmed_parts, .. } = result;
+    pub fn from_result(result: &Outcome) -> Self {
+        let Outcome { verdict, confirmed_parts, .. } = result;
         Self {
             class: verdict.class,
             fingerprint: verdict.fingerprint.clone(),
@@ -55,7 +55,7 @@ impl Symptom {
 }
 
 impl Answer {
-    pub(super) fn new(original: Option<&Symptom>, result: &RunResult) -> Self {
+    pub(super) fn new(original: Option<&Symptom>, result: &Outcome) -> Self {
         match result.verdict.class {
             Class::Pass => Self::Passes,
             Class::Unarmed => Self::Unknown(Why::MissedTrigger),

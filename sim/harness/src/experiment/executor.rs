@@ -5,8 +5,8 @@ use std::{io, sync::atomic::AtomicBool};
 use parking_lot::Mutex;
 
 use crate::{
+    outcome::Outcome,
     pool::{FinishedJob, Pool, Worker, interrupt, worker::Job},
-    result::RunResult,
 };
 
 /// Performs runs in several lanes at once. During a call of the experiment, each lane has one thread.
@@ -60,7 +60,7 @@ impl Drop for Workers {
     }
 }
 
-impl<F: Fn(&Job) -> RunResult + Sync> Executor for InProcess<F> {
+impl<F: Fn(&Job) -> Outcome + Sync> Executor for InProcess<F> {
     fn lanes(&self) -> usize {
         1
     }

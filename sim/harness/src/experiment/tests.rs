@@ -21,7 +21,7 @@ struct Fake<'a> {
     started: &'a AtomicU64,
 }
 
-fn result(letter: u8) -> RunResult {
+fn result(letter: u8) -> Outcome {
     let (class, check) = match letter {
         b'p' => (Class::Pass, ""),
         b'f' => (Class::Safety, "original"),
@@ -31,7 +31,7 @@ fn result(letter: u8) -> RunResult {
         b'l' => (Class::Harness, WORKER_LOST),
         _ => (Class::Harness, "setup"),
     };
-    let mut result = RunResult::harness("", "");
+    let mut result = Outcome::harness("", "");
     result.set_verdict(Verdict::new(class, check, "", 0, 0, 0));
     result.stats.steps = 10;
     result
@@ -77,7 +77,7 @@ fn with_lanes(lanes: &[usize], script: &'static str, test: impl Fn(Experiment<'_
 
 const LANES: &[usize] = &[1, 2, 5, 16];
 
-fn is_same(answer: Answer, _: &RunResult) -> bool {
+fn is_same(answer: Answer, _: &Outcome) -> bool {
     answer == Answer::Same
 }
 

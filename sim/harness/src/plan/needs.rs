@@ -16,7 +16,6 @@ use crate::{evidence::Term, run::IdleStep};
 
 /// The conditions under which a saved plan failed. A later pass counts as a fix only if it meets them, too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Needs {
     /// The numbers of the steps that took effect, starting at 1.
     pub steps: BTreeSet<usize>,

@@ -13,7 +13,6 @@ use crate::failure::{FailureDetails, FailureSubject, SubjectKind};
 
 /// The failure that a saved plan reproduces, as its `[recorded]` table describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RecordedFailure {
     /// The verdict, from the `[recorded]` table itself.
     pub verdict: Recorded,

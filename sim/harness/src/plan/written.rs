@@ -29,7 +29,6 @@ const LABELS_SHOWN: usize = 4;
 
 /// Hashes of the bytes that the programs of a run wrote to files, sockets, pipes and their output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct WrittenBytes {
     /// The hash of all bytes. It alone decides whether two runs differ.
     ///

@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, sync::OnceLock, time::Duration};
 
 use super::worker::Job;
-use crate::{RunOptions, System, any::AnySystem, plan::Nanos, pool::Pool, result::RunResult};
+use crate::{RunOptions, System, any::AnySystem, outcome::Outcome, plan::Nanos, pool::Pool};
 
 /// The `--run-timeout` of the command that this process executes. It is unset in a test that calls the library, which
 /// cannot start workers.
@@ -24,8 +24,8 @@ pub(crate) fn in_worker(
     plan: String,
     options: RunOptions,
     limit: Option<Nanos>,
-) -> RunResult {
-    let mut result = RunResult::harness("worker", "the run was interrupted");
+) -> Outcome {
+    let mut result = Outcome::harness("worker", "the run was interrupted");
     let job = Job { number: 0, plan, options, limit: None, disks_directory: None, tried_entry: None };
     let started = Pool::new(system, 1, limit).run(std::iter::once(job), |done| {
         result = done.result;
@@ -33,7 +33,7 @@ pub(crate) fn in_worker(
     });
     match started {
         Ok(()) => result,
-        Err(error) => RunResult::harness("worker", format!("cannot start a worker: {error}")),
+        Err(error) => Outcome::harness("worker", format!("cannot start a worker: {error}")),
     }
 }
 

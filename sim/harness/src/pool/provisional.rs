@@ -5,13 +5,13 @@
 
 use std::io::Write as _;
 
-use crate::{pool::worker::is_worker, result::RunResult};
+use crate::{outcome::Outcome, pool::worker::is_worker};
 
 /// Marks a line on a worker's standard output as a provisional result.
 const PREFIX: &str = "provisional: ";
 
 /// Sends a provisional result to this worker's pool. It does nothing in other processes.
-pub fn send(result: &RunResult) {
+pub fn send(result: &Outcome) {
     if is_worker()
         && let Ok(json) = serde_json::to_string(result)
     {
@@ -21,6 +21,6 @@ pub fn send(result: &RunResult) {
 }
 
 /// Returns the provisional result in a line of a worker's output, if it has one.
-pub(crate) fn parse(line: &str) -> Option<RunResult> {
+pub(crate) fn parse(line: &str) -> Option<Outcome> {
     serde_json::from_str(line.strip_prefix(PREFIX)?).ok()
 }

@@ -1,7 +1,7 @@
 //! Compares two runs of the same job, and combines them into one result.
 
 use super::{FinishedJob, NOT_REPEATABLE, REAL_TIME_LIMIT_CHECKS, UNCONFIRMED_NOTE, is_failure};
-use crate::{pool::worker, result::RunResult, run::RUN_TIMEOUT, verdict::Class};
+use crate::{outcome::Outcome, pool::worker, run::RUN_TIMEOUT, verdict::Class};
 
 const RANDOM_ADDRESSES: &str = "\nthis host forbids turning off address randomisation, which some hashers of Rust nodes \
                                 depend on; in Docker, use `--security-opt seccomp=unconfined`";
@@ -18,15 +18,15 @@ pub fn reconcile_with_hashed(unhashed: FinishedJob, hashed: FinishedJob) -> Fini
 }
 
 /// Whether two runs ended with the same class and fingerprint, at the same step of their traces.
-pub fn have_same_verdict(first: &RunResult, second: &RunResult) -> bool {
+pub fn have_same_verdict(first: &Outcome, second: &Outcome) -> bool {
     first.verdict.class == second.verdict.class
         && first.verdict.fingerprint == second.verdict.fingerprint
         && first.verdict.step == second.verdict.step
 }
 
 /// Whether both runs were stopped by the run timeout, or both by the disk space limit.
-fn hit_same_real_time_limit(first: &RunResult, second: &RunResult) -> bool {
-    let hit = |run: &RunResult, limit: &str| run.verdict.class == Class::Harness && run.verdict.check == limit;
+fn hit_same_real_time_limit(first: &Outcome, second: &Outcome) -> bool {
+    let hit = |run: &Outcome, limit: &str| run.verdict.class == Class::Harness && run.verdict.check == limit;
     REAL_TIME_LIMIT_CHECKS.iter().any(|limit| hit(first, limit) && hit(second, limit))
 }
 
@@ -49,13 +49,13 @@ pub fn reconcile(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     let differing_writes = if is_repeated { first.result.writes_differing_from(&second.result) } else { Vec::new() };
 
     let operations = if second.history.is_some() { second.involved_operations } else { first.involved_operations };
-    let result = RunResult { story: second.result.story.or(first.result.story), differing_writes, ..first.result };
+    let result = Outcome { story: second.result.story.or(first.result.story), differing_writes, ..first.result };
     FinishedJob { result, history: second.history.or(first.history), involved_operations: operations, ..first }
 }
 
 /// Whether the timeout stopped `run` before it got further than `other`, so that the host's load can explain why they
 /// differ.
-fn timed_out_before(run: &RunResult, other: &RunResult) -> bool {
+fn timed_out_before(run: &Outcome, other: &Outcome) -> bool {
     run.verdict.class == Class::Harness && run.verdict.check == RUN_TIMEOUT && run.stats.steps <= other.stats.steps
 }
 
@@ -76,7 +76,7 @@ fn without_verdict(first: FinishedJob, second: FinishedJob) -> FinishedJob {
         detail += RANDOM_ADDRESSES;
     }
 
-    let mut result = RunResult::harness(check, detail);
+    let mut result = Outcome::harness(check, detail);
     if !has_timed_out {
         result.differing_writes = first.result.writes_differing_from(&second.result);
     }
@@ -94,8 +94,8 @@ fn without_verdict(first: FinishedJob, second: FinishedJob) -> FinishedJob {
 }
 
 /// Describes a run by its verdict, trace step and trace hash, to show how it differs from another run of the same plan.
-fn describe_outcome(result: &RunResult) -> String {
-    let RunResult { verdict, trace_hash, .. } = result;
+fn describe_outcome(result: &Outcome) -> String {
+    let Outcome { verdict, trace_hash, .. } = result;
     let failure =
         if verdict.check.is_empty() { String::new() } else { format!(" `{}` {}", verdict.check, verdict.detail) };
     format!("{}{failure} at step {}, trace {trace_hash:016x}", verdict.class, verdict.step)
@@ -107,7 +107,7 @@ mod tests {
 
     /// Builds a finished job that has no verdict, with this message and trace hash.
     fn done(detail: &str, trace_hash: u64) -> FinishedJob {
-        let result = RunResult { trace_hash, ..RunResult::harness("check", detail) };
+        let result = Outcome { trace_hash, ..Outcome::harness("check", detail) };
         FinishedJob::new(3, result, "text".to_owned())
     }
 
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn two_timed_out_runs_may_have_different_traces() {
         let stopped = |detail, trace_hash| {
-            FinishedJob::new(3, RunResult { trace_hash, ..RunResult::harness(RUN_TIMEOUT, detail) }, String::new())
+            FinishedJob::new(3, Outcome { trace_hash, ..Outcome::harness(RUN_TIMEOUT, detail) }, String::new())
         };
         assert_eq!(reconcile(stopped("a is busy", 7), stopped("b is busy", 8)).result.verdict.detail, "a is busy");
     }
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn one_timeout_is_a_divergence_only_if_that_run_got_further() {
         let ended = |class, check, steps| {
-            let mut result = RunResult::harness(check, "text");
+            let mut result = Outcome::harness(check, "text");
             (result.verdict.class, result.stats.steps) = (class, steps);
             FinishedJob::new(3, result, String::new())
         };

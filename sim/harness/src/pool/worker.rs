@@ -29,7 +29,7 @@ use crate::{
     exit, invocation,
     isolated::large_value_to_json,
     known::KnownEntry,
-    result::RunResult,
+    outcome::Outcome,
     run::RunOptions,
 };
 
@@ -91,7 +91,7 @@ pub struct Reply {
     pub number: u64,
     /// The result of the run. `compare` reads this key from the workers of other builds.
     #[serde(rename = "outcome")]
-    pub result: RunResult,
+    pub result: Outcome,
     /// The worker's resident memory after the run, in bytes. The pool replaces a worker that holds too much.
     pub resident_bytes: u64,
     /// Whether the run panicked outside of any simulated process. The worker then exits.
@@ -133,7 +133,7 @@ fn reply_to(systems: Systems, job: &Job, panicked: &mut bool) -> String {
     let caught = catch_unwind(AssertUnwindSafe(|| run_job(systems, job)));
     *panicked = caught.is_err();
     let result = caught.unwrap_or_else(|panic| {
-        RunResult::harness("run-panics", format!("the run panicked outside of any process: {}", panic_message(&*panic)))
+        Outcome::harness("run-panics", format!("the run panicked outside of any process: {}", panic_message(&*panic)))
     });
     // The memory of a child ends with it.
     let resident_bytes = if OwnProcess::current().is_some() { 0 } else { resident_bytes() };
@@ -145,7 +145,7 @@ fn reply_to(systems: Systems, job: &Job, panicked: &mut bool) -> String {
 }
 
 /// Parses a job's plan and runs it. A plan that does not parse gives a result without a verdict.
-fn run_job(systems: Systems, job: &Job) -> RunResult {
+fn run_job(systems: Systems, job: &Job) -> Outcome {
     match systems.parse(&job.plan) {
         Ok(plan) => {
             inject_worker_defects(&plan.test_defects);
@@ -153,7 +153,7 @@ fn run_job(systems: Systems, job: &Job) -> RunResult {
             let plan = plan.with_known_failures(&Vec::from_iter(job.tried_entry.as_deref().map(KnownEntry::parse)));
             plan.system.backend.run(&plan, &job.options, job.limit)
         }
-        Err(error) => RunResult::harness("plan", format!("the worker cannot read the plan: {error}")),
+        Err(error) => Outcome::harness("plan", format!("the worker cannot read the plan: {error}")),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::{
     any::{AnyPlan, Suspect},
     experiment::{Answer, Ending, Experiment, Rerun, Why, stop_if, work},
     notices::progress,
+    outcome::{Outcome, cause::Proof},
     plan::measured::MeasuredTest,
     pool::{FinishedJob, Pool},
     questions::{
@@ -20,7 +21,6 @@ use crate::{
         fix_confidence::{FIXED_THRESHOLD, Sightings},
     },
     report::blame::Blame,
-    result::{RunResult, cause::Proof},
     text::counted,
 };
 
@@ -190,7 +190,7 @@ fn without(plan: &AnyPlan, positions: &[usize]) -> AnyPlan {
 pub fn test(
     experiment: &mut Experiment<'_>,
     Comparison { plan, controls, measured, .. }: &Comparison<'_>,
-    failure: &RunResult,
+    failure: &Outcome,
     work_max: Duration,
 ) -> io::Result<Option<Findings>> {
     if work::estimate(plan.system, failure) * 2 * FAILURES_WANTED as u32 > work_max {

@@ -15,12 +15,12 @@ use crate::{
     any::{AnyPlan, AnySystem},
     event::Header,
     experiment::{Answer, Budget, Ending, Experiment, Variant, Why, work},
+    outcome::Outcome,
     pool::Pool,
     report::{
         RunHistory,
         page::{NearestPass, Others, Without},
     },
-    result::RunResult,
     run::{Redraw, RunOptions},
 };
 
@@ -39,7 +39,7 @@ const SEEDS_PER_TIME: u64 = 4;
 
 /// Runs a plan once, and collects the events and operations that its HTML report shows. Returns `None` if the run was
 /// interrupted.
-pub fn run_with_history(pool: &Pool, plan: &AnyPlan) -> anyhow::Result<Option<(RunResult, RunHistory)>> {
+pub fn run_with_history(pool: &Pool, plan: &AnyPlan) -> anyhow::Result<Option<(Outcome, RunHistory)>> {
     let options = RunOptions { report: true, ..RunOptions::default() };
     let rerun = Experiment::for_report(pool).one(Variant::with_options(plan, options))?;
     // If the worker was lost, there is no history. The report then shows only the plan and the cause.
@@ -54,7 +54,7 @@ pub fn run_with_history(pool: &Pool, plan: &AnyPlan) -> anyhow::Result<Option<(R
 pub fn run_all(
     pool: &Pool,
     plan: &AnyPlan,
-    result: &RunResult,
+    result: &Outcome,
     history: &RunHistory,
     deadline: Option<Instant>,
 ) -> anyhow::Result<Others> {
@@ -139,7 +139,7 @@ fn find_passing_seed(
     let redraws: Vec<Redraw> = (1..=SEEDS_PER_TIME).map(|seed| Redraw { at_ns, seed }).collect();
     let variant =
         |redraw: &Redraw| Variant::with_options(plan, RunOptions { redraw: Some(*redraw), ..RunOptions::default() });
-    let passes = |answer, _: &RunResult| matches!(answer, Answer::Passes | Answer::Unknown(Why::MissedTrigger));
+    let passes = |answer, _: &Outcome| matches!(answer, Answer::Passes | Answer::Unknown(Why::MissedTrigger));
     Ok(experiment.first(redraws.iter().map(variant), passes)?.map(|rerun| redraws[rerun.position]))
 }
 

@@ -11,10 +11,10 @@ use crate::{
     experiment::{Experiment, Variant},
     known,
     notices::progress,
+    outcome::Outcome,
     pool::{FinishedJob, Pool},
     questions::explanation,
     report::blame::Blame,
-    result::RunResult,
     run::RunOptions,
 };
 
@@ -60,7 +60,7 @@ pub fn diagnose(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob, search: Sea
 
 /// If the run points to a damaged or lost file, tests that guess. Returns the cut plan if it confirms the cause, even
 /// with another symptom.
-pub fn confirmed_cut(pool: &Pool, plan: &AnyPlan, result: &RunResult) -> io::Result<Option<CutPlan>> {
+pub fn confirmed_cut(pool: &Pool, plan: &AnyPlan, result: &Outcome) -> io::Result<Option<CutPlan>> {
     if !result.likeliest_damage().is_some_and(|damage| damage.has_direct_clue || damage.lost_file.is_some()) {
         return Ok(None);
     }

@@ -3,8 +3,8 @@
 use crate::{
     any::{AnyPlan, Depth},
     notices::progress,
+    outcome::Outcome,
     pool::interrupt,
-    result::RunResult,
 };
 
 /// The environment variable that skips the extra runs which search for a failure's cause. Reenact's own tests set it
@@ -17,7 +17,7 @@ pub(crate) fn skips_experiments() -> bool {
 }
 
 /// Performs the extra runs that explain a violation if they are cheap, and returns their results as unescaped lines.
-pub(crate) fn cheap_experiments(plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+pub(crate) fn cheap_experiments(plan: &AnyPlan, result: &Outcome) -> Vec<String> {
     if skips_experiments() {
         return Vec::new();
     }
@@ -25,7 +25,7 @@ pub(crate) fn cheap_experiments(plan: &AnyPlan, result: &RunResult) -> Vec<Strin
 }
 
 /// Performs the extra runs that explain a violation, and returns their results as unescaped lines.
-pub(crate) fn experiments(plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
+pub(crate) fn experiments(plan: &AnyPlan, result: &Outcome, depth: Depth) -> Vec<String> {
     if !result.verdict.class.is_violation() || interrupt::happened() {
         return Vec::new();
     }

@@ -12,7 +12,7 @@ use super::{
     regression_test::{
         MISS_CHANCE, RegressionTest,
         measure::{self, MEASURED_SEEDS_MAX},
-        trial::{self, Goal, Outcome, Trial},
+        trial::{self, Conclusion, Goal, Trial},
     },
 };
 use crate::{
@@ -20,9 +20,9 @@ use crate::{
     any::{AnyPlan, AnySystem},
     counter::{Action, Counter},
     experiment::{Experiment, InProcess},
+    outcome::Outcome,
     plan::{Nanos, On, Recorded, Step, When},
     pool::worker::Job,
-    result::RunResult,
     run::IdleStep,
     verdict::{Class, Verdict},
 };
@@ -94,7 +94,7 @@ impl Build {
         AnyPlan::new(system, plan)
     }
 
-    fn run(&self, job: &Job) -> RunResult {
+    fn run(&self, job: &Job) -> Outcome {
         let nth = job.plan.split_once("nth = ").map_or(1, |(_, rest)| rest.split(' ').next().unwrap().parse().unwrap());
         let takes_effect = |position: usize| {
             job.plan.contains(&format!("by = {}", 10 + position)) && (position > 0 || nth == self.critical_event)
@@ -108,8 +108,8 @@ impl Build {
         result
     }
 
-    fn result(&self, fails: bool) -> RunResult {
-        let mut result = RunResult::harness("", "");
+    fn result(&self, fails: bool) -> Outcome {
+        let mut result = Outcome::harness("", "");
         result.set_verdict(if fails {
             Verdict::new(Class::Safety, "fake", "", 0, 0, 0)
         } else {
@@ -176,11 +176,11 @@ impl Tally {
         let mut trials = [fix, Goal::Regression].map(|goal| Trial::new(test.clone(), goal));
         trial::run_all(&mut build.edited(edit).experiment(), &mut trials, "", &mut |_, _, _| {}).unwrap();
         for (trial, command) in trials.iter().zip(["confirm", "replay"]) {
-            let is_ruled_out = trial.outcome() == Outcome::RuledOut;
+            let is_ruled_out = trial.conclusion() == Conclusion::RuledOut;
             if edit == Edit::Fixes {
                 let kind = if build.rate >= 100 * FREQUENT { "frequent" } else { "rare" };
                 self.add(&format!("{command}: fixes of {kind} failures that are accepted"), is_ruled_out);
-                assert_ne!(trial.outcome(), Outcome::Fails);
+                assert_ne!(trial.conclusion(), Conclusion::Fails);
             } else {
                 self.add(&format!("{command}: unfixed builds that are accepted"), is_ruled_out);
                 self.add(&format!("{command}: unfixed builds that are accepted, {edit:?}"), is_ruled_out);

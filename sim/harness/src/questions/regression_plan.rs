@@ -14,8 +14,8 @@ use crate::{
     error::Refused,
     evidence::{Row, Term},
     known,
+    outcome::Outcome,
     plan::{Needs, RecordedFailure},
-    result::RunResult,
     run::{FAULTS_TOOK_EFFECT, IdleStep},
     text::inline,
     verdict::{Class, Verdict},
@@ -43,7 +43,7 @@ const CHANGED_SETTINGS_ADVICE: &str = "if the change cannot hide the failure, ma
 
 /// Whether [`RegressionPlan::validate_pass`] found that this run may have hit the recorded bug without reporting it,
 /// for example because a checker was newly relaxed or an entry of `known` accepted the failure.
-pub fn may_hide_failure(result: &RunResult) -> bool {
+pub fn may_hide_failure(result: &Outcome) -> bool {
     result.evidence.count(&Row::Hidden) > 0
 }
 
@@ -156,7 +156,7 @@ impl RegressionPlan {
 
     /// Returns the warnings to print after a passing run: a line for each thing that the pass does not show about the
     /// recorded failure. The text is empty if the run did not pass, or there is no such failure.
-    pub fn caveats(&self, result: &RunResult) -> String {
+    pub fn caveats(&self, result: &Outcome) -> String {
         if self.failure.is_none() || result.verdict.class != Class::Pass {
             return String::new();
         }
@@ -177,12 +177,12 @@ impl RegressionPlan {
 
     /// Whether a run is unarmed because it missed a needed step or a trigger, so that another seed may do better. Call
     /// `validate_pass` on the result first.
-    pub fn missed_needed_step(&self, result: &RunResult) -> bool {
+    pub fn missed_needed_step(&self, result: &Outcome) -> bool {
         result.verdict.class == Class::Unarmed && (self.missed_trigger(result) || !self.missed_steps(result).is_empty())
     }
 
     /// Whether the run of a regression test with triggers missed one of them, or all of its faults.
-    fn missed_trigger(&self, result: &RunResult) -> bool {
+    fn missed_trigger(&self, result: &Outcome) -> bool {
         let missed_faults = result.verdict.check == FAULTS_TOOK_EFFECT;
         self.failure.is_some() && result.triggers.iter().any(|trigger| trigger.count == 0 || missed_faults)
     }
@@ -193,14 +193,14 @@ impl RegressionPlan {
     }
 
     /// Returns the steps that the recorded failure needed, and that had no effect in a run.
-    pub fn missed_steps<'r>(&self, result: &'r RunResult) -> Vec<&'r IdleStep> {
+    pub fn missed_steps<'r>(&self, result: &'r Outcome) -> Vec<&'r IdleStep> {
         let Some((_, needs)) = &self.failure else { return Vec::new() };
         needs.missed(&result.stats.idle_steps, self.plan.body.steps.len())
     }
 
     /// Keeps a run that missed its trigger, or a sampled run whose faults all missed, from voiding the passes of other
     /// seeds. It still is no pass.
-    pub fn tolerate_miss(&self, result: &mut RunResult) {
+    pub fn tolerate_miss(&self, result: &mut Outcome) {
         let is_miss = self.missed_trigger(result) || (self.is_sampled && !result.stats.idle_steps.is_empty());
         if is_miss && result.verdict.class == Class::Unarmed {
             let Verdict { step, time_ns, trace, detail, .. } = result.verdict.clone();
@@ -213,7 +213,7 @@ impl RegressionPlan {
     ///
     /// That applies in three cases: a pass did not meet the failure's conditions; the recorded failure occurred, but
     /// the `known` list accepted it; or a different known failure ended the run early.
-    pub fn validate_pass(&self, result: &mut RunResult) {
+    pub fn validate_pass(&self, result: &mut Outcome) {
         let Some((failure, needs)) = &self.failure else { return };
         self.tolerate_miss(result);
         let rejection = if result.verdict.class == Class::Pass {
@@ -234,7 +234,7 @@ impl RegressionPlan {
 
     /// Returns why a passing run does not count as a test of the recorded failure, or `None` if it does. Also stores
     /// the unmet conditions in `result.unmet_needs`.
-    fn check_pass(&self, failure: &RecordedFailure, needs: &Needs, result: &mut RunResult) -> Option<Rejection> {
+    fn check_pass(&self, failure: &RecordedFailure, needs: &Needs, result: &mut Outcome) -> Option<Rejection> {
         let fingerprint = &failure.verdict.fingerprint;
         if result.evidence.count(&Row::Known(fingerprint.clone())) > 0 {
             let detail = format!("the run has its recorded failure, but `known` accepts it: {fingerprint}");
@@ -260,7 +260,7 @@ impl RegressionPlan {
     /// Returns why a run that did not pass is no test of the recorded failure, or `None` if its verdict stands. A run
     /// is no test if it ended in a different failure that the user listed as known, because it may have stopped before
     /// reaching the bug.
-    fn check_other_failure(&self, failure: &RecordedFailure, result: &RunResult) -> Option<Rejection> {
+    fn check_other_failure(&self, failure: &RecordedFailure, result: &Outcome) -> Option<Rejection> {
         let known = &self.plan.body.known_failures;
         if self.is_reproduced_by(&result.verdict) || !known::accepts(known, &self.plan, result) {
             return None;
@@ -274,7 +274,7 @@ impl RegressionPlan {
 
     /// Returns a clause for each event that relaxed a checker (an *excuse*, such as a full disk) and so could hide the
     /// recorded failure. Excuses that the original failing run also had are left out.
-    fn new_excuses(&self, failure: &RecordedFailure, needs: &Needs, result: &RunResult) -> Vec<String> {
+    fn new_excuses(&self, failure: &RecordedFailure, needs: &Needs, result: &Outcome) -> Vec<String> {
         let system = self.plan.system;
         let new = result.evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));
         let hiding = new.filter(|excuse| system.backend.can_hide(excuse, failure));
@@ -283,7 +283,7 @@ impl RegressionPlan {
 
     /// Describes each condition of the recorded failure that a passing run did not meet: a needed step that had no
     /// effect or is missing, a checker that checked nothing, and the entries of `result.unmet_needs`.
-    fn unmet_conditions(&self, needs: &Needs, result: &RunResult) -> Vec<String> {
+    fn unmet_conditions(&self, needs: &Needs, result: &Outcome) -> Vec<String> {
         let stats = &result.stats;
         let mut clauses = Vec::new();
         for idle in self.missed_steps(result).into_iter().filter(|idle| needs.steps.contains(&idle.step)) {

@@ -15,13 +15,13 @@ use crate::{
     any::AnyPlan,
     experiment::{Answer, Experiment, Rerun, Why, stop_if},
     notices::progress::{Progress, Work},
+    outcome::Outcome,
     plan::measured::MeasuredTest,
     pool::{NOT_REPEATABLE, Pool},
     questions::{
         fix_confidence::Sightings,
         regression_plan::{RegressionPlan, may_hide_failure},
     },
-    result::RunResult,
     run::RUN_TIMEOUT,
     verdict::Class,
 };
@@ -103,7 +103,7 @@ impl RegressionTest {
     }
 
     /// Whether other seeds can say more than the validated `result` of the plan's own seed.
-    pub fn needs_more_seeds(&self, result: &RunResult) -> bool {
+    pub fn needs_more_seeds(&self, result: &Outcome) -> bool {
         match result.verdict.class {
             Class::Pass => true,
             Class::Unarmed => !may_hide_failure(result) && self.regression.changed_settings.is_empty(),
@@ -176,7 +176,7 @@ pub fn run_seeds(
 }
 
 /// Whether the system started, but the run ended without a verdict before the plan's steps began.
-pub fn fails_in_setup(result: &RunResult) -> bool {
+pub fn fails_in_setup(result: &Outcome) -> bool {
     result.verdict.class == Class::Harness
         && ![NOT_REPEATABLE, RUN_TIMEOUT].contains(&result.verdict.check.as_str())
         && result.stats.steps > 0

@@ -6,10 +6,10 @@ use crate::{
     any::AnyPlan,
     experiment::{Answer, Ending, Experiment, Rerun, Variant},
     notices::progress::{self, Progress, Work},
+    outcome::Outcome,
     pool::{Pool, interrupt},
     questions::shrunk::ShrunkPlan,
     report::RunHistory,
-    result::RunResult,
     run::RunOptions,
 };
 
@@ -50,7 +50,7 @@ struct Shrinking<'a> {
 impl Shrinker {
     /// Runs a plan, and repeats a failure in a second process. Returns the result, and the data for its HTML report. If
     /// the two runs differ, or the run is interrupted, the class is `harness`.
-    pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
+    pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(Outcome, Option<Box<RunHistory>>)> {
         let confirm = true;
         self.run_for_report(plan, confirm)
     }
@@ -58,7 +58,7 @@ impl Shrinker {
     /// Reproduces the failure of the plan to shrink, and checks that it is deterministic. Returns the result, and the
     /// data for its HTML report. One run is enough if its trace hash matches the one recorded in the plan, because
     /// another process computed that.
-    pub fn reproduce(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
+    pub fn reproduce(&self, plan: &AnyPlan) -> anyhow::Result<(Outcome, Option<Box<RunHistory>>)> {
         let Some(recorded) = &plan.recorded else { return self.run_confirmed(plan) };
         let confirm = false;
         let (result, history) = self.run_for_report(plan, confirm)?;
@@ -68,7 +68,7 @@ impl Shrinker {
 
     /// Runs a plan in a fresh process, and returns the result and the data for its HTML report. With `confirm`, a
     /// failure is repeated in a second process.
-    fn run_for_report(&self, plan: &AnyPlan, confirm: bool) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
+    fn run_for_report(&self, plan: &AnyPlan, confirm: bool) -> anyhow::Result<(Outcome, Option<Box<RunHistory>>)> {
         let pool = Pool { confirm_failures: confirm, collect_report: true, keeps_disks: false, ..self.pool };
         // A result may contain its plan. Drop the recorded outcome, as the candidates do, so that results stay
         // comparable.
@@ -77,7 +77,7 @@ impl Shrinker {
         let options = RunOptions { report: !confirm, ..RunOptions::default() };
         Ok(match Experiment::for_report(&pool).one(Variant::with_options(&plan, options))? {
             Some(Rerun { done, .. }) => (done.result, done.history),
-            None => (RunResult::harness(INTERRUPTED_CHECK, "the run was interrupted"), None),
+            None => (Outcome::harness(INTERRUPTED_CHECK, "the run was interrupted"), None),
         })
     }
 
@@ -90,7 +90,7 @@ impl Shrinker {
     pub fn search(
         &self,
         plan: &AnyPlan,
-        first: RunResult,
+        first: Outcome,
         mut on_better: impl FnMut(&ShrunkPlan) -> anyhow::Result<()>,
     ) -> anyhow::Result<ShrunkPlan> {
         let backend = plan.system.backend;
@@ -138,7 +138,7 @@ impl<'a> Shrinking<'a> {
     fn new(
         experiment: Experiment<'static>,
         plan: &AnyPlan,
-        first: RunResult,
+        first: Outcome,
         on_better: &'a mut dyn FnMut(&ShrunkPlan) -> anyhow::Result<()>,
     ) -> Self {
         let experiment = experiment.about(&first);
@@ -216,7 +216,7 @@ impl<'a> Shrinking<'a> {
         });
         let (needs_triggers, runs_before) = (self.best.result.is_armed(), self.experiment.runs());
         self.experiment.set_deadline(Some(deadline));
-        let is_wanted = |answer, result: &RunResult| answer == Answer::Same && (result.is_armed() || !needs_triggers);
+        let is_wanted = |answer, result: &Outcome| answer == Answer::Same && (result.is_armed() || !needs_triggers);
         let found = self.experiment.first(plans, is_wanted)?;
         self.best.attempts += self.experiment.runs() - runs_before;
         Ok(found.map(|rerun| (labels.swap_remove(rerun.position), rerun)))
@@ -248,8 +248,8 @@ mod tests {
         verdict::{Class, Verdict},
     };
 
-    fn failure() -> RunResult {
-        let mut result = RunResult::harness("", "");
+    fn failure() -> Outcome {
+        let mut result = Outcome::harness("", "");
         result.set_verdict(Verdict::new(Class::Safety, "fake", "", 0, 0, 0));
         result
     }

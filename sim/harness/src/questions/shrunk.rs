@@ -2,11 +2,11 @@
 
 use crate::{
     any::{AnyPlan, Search, StrongerPlan},
+    outcome::Outcome,
     plan::{measured::MeasuredTest, to_toml_comment},
     pool::{FinishedJob, Pool, interrupt},
     questions::{cause_proof, diagnosis, explanation, regression_test::measure},
     report::{RunHistory, blame::Blame, cause},
-    result::RunResult,
     version,
 };
 
@@ -15,7 +15,7 @@ pub struct ShrunkPlan {
     /// The plan, without `[recorded]`.
     pub plan: AnyPlan,
     /// The result of the plan's run.
-    pub result: RunResult,
+    pub result: Outcome,
     /// The data for the plan's HTML report. It is set only after the final plan was verified in a fresh process.
     pub history: Option<Box<RunHistory>>,
     /// The number of candidate plans that the search tried.

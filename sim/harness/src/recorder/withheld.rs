@@ -15,7 +15,6 @@ use crate::{
 const FAILURES_MAX: usize = 20;
 
 /// An event that is a violation on its own, and that the checkers have not seen.
-#[non_exhaustive]
 pub struct WithheldFailure<S: System> {
     check: &'static str,
     event: Event<S>,
@@ -30,7 +29,6 @@ impl<S: System> WithheldFailure<S> {
 
 /// Which withheld failures become the verdict of a run that has no violation.
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum WithoutViolation {
     /// Any withheld failure becomes the verdict.
     AnyFails,

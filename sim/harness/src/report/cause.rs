@@ -1,6 +1,6 @@
 //! The section about a failure's cause, which the terminal, the text file and the HTML report show under the headline.
 
-use crate::result::{RunResult, cause::Cause};
+use crate::outcome::{Outcome, cause::Cause};
 
 /// Appends the confirmed cause to the name of a failure, because two bugs may differ in nothing else.
 pub(crate) fn add_to_label(label: &str, cause: Option<&Cause>) -> String {
@@ -8,14 +8,14 @@ pub(crate) fn add_to_label(label: &str, cause: Option<&Cause>) -> String {
 }
 
 /// Returns the unescaped lines of the section: the damage, the plan's choices, and the results of any experiments.
-pub(crate) fn lines(result: &RunResult) -> Vec<String> {
+pub(crate) fn lines(result: &Outcome) -> Vec<String> {
     let mut lines = headline(result);
     lines.extend(result.story.iter().flat_map(|story| story.experiments.iter().cloned()));
     lines
 }
 
 /// Returns the section without the experiments. A tested cause replaces the guess.
-pub(crate) fn headline(result: &RunResult) -> Vec<String> {
+pub(crate) fn headline(result: &Outcome) -> Vec<String> {
     let mut lines = Vec::new();
     let mut add = |heading: &str, body: Vec<String>| {
         if !body.is_empty() {

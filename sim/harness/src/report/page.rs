@@ -11,7 +11,7 @@ use super::{
     history::{Kind, Moment, RunHistory},
     sentence::Sentence,
 };
-use crate::{any::AnyPlan, plan::Nanos, result::RunResult};
+use crate::{any::AnyPlan, outcome::Outcome, plan::Nanos};
 
 /// The style sheet that all of Reenact's HTML pages embed.
 const STYLE_SHEET: &str = include_str!("page.css");
@@ -32,7 +32,7 @@ pub struct Page<'a> {
     /// The plan that was run.
     pub plan: &'a AnyPlan,
     /// The outcome of its run.
-    pub result: &'a RunResult,
+    pub result: &'a Outcome,
     /// The events and messages for the diagram.
     pub history: &'a RunHistory,
     /// The version of Reenact that ran the plan.

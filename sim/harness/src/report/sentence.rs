@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{any::AnySystem, plan::Nanos, result::RunResult, run::RunStats, verdict::Verdict};
+use crate::{any::AnySystem, outcome::Outcome, plan::Nanos, run::RunStats, verdict::Verdict};
 
 /// The maximum number of semicolon-separated parts of a failure's detail that its summary shows. Some details list
 /// hundreds of regions.
@@ -28,12 +28,12 @@ impl fmt::Display for Sentence {
 impl AnySystem {
     /// Summarizes the result of a run: the property that was expected, and what happened instead. This is the
     /// type-erased form of [`sentence`].
-    pub(crate) fn sentence(&self, result: &RunResult) -> String {
+    pub(crate) fn sentence(&self, result: &Outcome) -> String {
         self.sentence_parts(result).to_string()
     }
 
     /// Summarizes the result of a run, keeping the expected property apart from what happened instead.
-    pub(crate) fn sentence_parts(&self, result: &RunResult) -> Sentence {
+    pub(crate) fn sentence_parts(&self, result: &Outcome) -> Sentence {
         let Verdict { check, fingerprint, detail, .. } = &result.verdict;
         let property = self.checker(check).map(|checker| checker.property);
         let at = failure_time(&result.verdict, &result.stats);

@@ -25,7 +25,6 @@ pub enum PlansFor {
 /// The error when no plan can be generated for a seed, because a recording run (a run that finds places to inject
 /// faults) failed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Unplanned<S: System> {
     /// The plan of the recording run that failed.
     pub plan: Plan<S>,

@@ -15,7 +15,6 @@ use crate::{
 
 /// A history of some kind.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Any {
     /// The lines that are not part of it. For registers and for a mutex also the operations, for [`crate::judge`].
     pub recorded: Recorded,

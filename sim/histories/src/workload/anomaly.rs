@@ -7,7 +7,6 @@ use crate::{history::Moment, value::Value};
 
 /// The verdict on the history of a workload.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Report {
     /// One example of each kind of anomaly that the promise forbids.
     pub anomalies: Vec<Anomaly>,
@@ -28,7 +27,6 @@ pub struct Report {
 
 /// Operations that contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Anomaly {
     /// Its kind. Those of transactions have the names that Elle gives them, such as `G1a`.
     pub name: &'static str,
@@ -46,7 +44,6 @@ pub struct Anomaly {
 
 /// An operation in an explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Cited {
     /// The client.
     pub process: Value,
@@ -60,7 +57,6 @@ pub struct Cited {
 
 /// An edge of a cycle.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Dependency {
     /// Its kind, such as `read-write`.
     pub kind: &'static str,

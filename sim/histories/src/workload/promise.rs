@@ -7,7 +7,6 @@ use crate::{event::EventError, value::Value};
 
 /// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Kind {
     /// Transactions on lists or registers.
     Transactions,
@@ -95,7 +94,6 @@ impl Kind {
 
 /// The promises of a system. Each workload reads the fields that concern it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Promise {
     /// Transactions: their isolation.
     pub level: Level,
@@ -117,7 +115,6 @@ pub struct Promise {
 
 /// An isolation level, as Adya and Elle define it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Level {
     /// The writes of transactions have one order.
     ReadUncommitted,

@@ -6,7 +6,6 @@ use harness::{Seed, Stream};
 use super::{any_duration, one_of};
 
 /// The failpoints that random plans may set.
-#[non_exhaustive]
 pub struct Failpoints {
     sites: Vec<&'static Site>,
     only_waiting: Vec<&'static str>,

@@ -10,7 +10,6 @@ use harness::{
 
 /// A kind of event that a step can wait for.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Target {
     /// The condition for its first occurrence, in any process.
     pub on: On,

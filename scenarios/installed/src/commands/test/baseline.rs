@@ -14,7 +14,7 @@ use std::{
 };
 
 use harness::{
-    GenerateOptions, Plan, RunOptions, System as _,
+    GenerateOptions, Outcome, Plan, RunOptions, System as _,
     any::AnyPlan,
     cases::{CaseOutcome, TEST_CHECKER, TestCase, cause::Cause},
     cli::test::{Always, Baseline, Finding},
@@ -22,7 +22,6 @@ use harness::{
     failure::ReportedFailure,
     plan::{Nanos, field::quote},
     pool::interrupt,
-    result::RunResult,
     system::{KnownEntry, may_accept},
     text::counted,
     verdict::Class,
@@ -99,7 +98,7 @@ type CaseKey = Option<String>;
 /// A simulated run of the test without injected delays or faults, apart from stalls of at most [`SHORT_STALL`].
 pub struct UndelayedRun {
     plan: Plan<Installed>,
-    result: RunResult,
+    result: Outcome,
 }
 
 /// The results of running the test natively: on the real kernel, but still isolated from the host's files and servers.
@@ -308,7 +307,7 @@ impl UndelayedRun {
     }
 
     /// Returns a type-erased copy of the plan and its result, which a [`Finding`] carries as its reproduction.
-    fn to_reproduction(&self) -> Arc<(AnyPlan, RunResult)> {
+    fn to_reproduction(&self) -> Arc<(AnyPlan, Outcome)> {
         Arc::new((AnyPlan::from_typed(&self.plan), self.result.clone()))
     }
 }

@@ -7,10 +7,9 @@
 use std::{path::Path, time::Duration};
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     cases::cause::{Cause, Diagnosis},
     plan::Nanos,
-    result::RunResult,
 };
 
 use crate::{
@@ -23,7 +22,7 @@ use crate::{
 /// returns the number of system calls in the experiments.
 pub fn diagnose(
     plan: &Plan<Installed>,
-    result: &RunResult,
+    result: &Outcome,
     fingerprint: &str,
     run_timeout: Duration,
 ) -> (Diagnosis, u64) {

@@ -6,7 +6,7 @@
 use std::{cell::Cell, time::Duration};
 
 use harness::{
-    GenerateOptions, Plan,
+    GenerateOptions, Outcome, Plan,
     any::AnyPlan,
     cases::{
         CaseOutcome,
@@ -15,7 +15,6 @@ use harness::{
     },
     cli::test::{CaseFailure, CaseStudy},
     pool::interrupt,
-    result::RunResult,
 };
 
 use super::delays;
@@ -46,7 +45,7 @@ type TestPlan = Plan<Installed>;
 /// A run that has the failure.
 struct Reproduction {
     plan: TestPlan,
-    result: RunResult,
+    result: Outcome,
 }
 
 /// The reruns for one failure.
@@ -207,12 +206,12 @@ impl Search<'_> {
         self.check(plan, result)
     }
 
-    fn check(&self, plan: TestPlan, result: RunResult) -> Option<Reproduction> {
+    fn check(&self, plan: TestPlan, result: Outcome) -> Option<Reproduction> {
         (result.verdict.fingerprint == self.failure.fingerprint).then_some(Reproduction { plan, result })
     }
 
     /// Runs a plan, unless the user interrupted the command.
-    fn run(&self, plan: &TestPlan) -> Option<RunResult> {
+    fn run(&self, plan: &TestPlan) -> Option<Outcome> {
         if interrupt::happened() {
             return None;
         }
@@ -238,7 +237,7 @@ fn quiet(plan: &TestPlan, variant: u64) -> TestPlan {
 }
 
 /// Returns the names of the cases that ran.
-fn names(result: &RunResult) -> Vec<String> {
+fn names(result: &Outcome) -> Vec<String> {
     let ran = result.cases.iter().flatten().filter(|case| case.outcome != CaseOutcome::Skipped);
     ran.map(|case| case.name.clone()).collect()
 }

@@ -10,13 +10,13 @@ use std::{
 };
 
 use harness::{
+    Outcome,
     any::{AnyPlan, AnySystem},
     cases::{TestCase, has_passed},
     cli::{
         output::progress,
         test::{Always, Baseline, CaseFailure, CaseStudy, Experiments},
     },
-    result::RunResult,
 };
 
 use super::{
@@ -97,7 +97,7 @@ impl Experiments for Suite {
         Ok(revised.map(|system| AnyPlan::from_setup::<Installed>(AnySystem::of::<Installed>(), system)))
     }
 
-    fn diagnose_constant_failure(&self, _: &AnyPlan, _: &RunResult) -> Option<Always> {
+    fn diagnose_constant_failure(&self, _: &AnyPlan, _: &Outcome) -> Option<Always> {
         self.comparison.diagnose_constant_failure()
     }
 

@@ -6,9 +6,9 @@
 //! Whether an admin step has ever succeeded is tracked separately for each machine that the plan names.
 
 use harness::{
-    Plan,
+    Outcome, Plan,
+    outcome::SystemNotes,
     plan::{Nanos, Step, When},
-    result::{RunResult, SystemNotes},
     verdict::{Class, Verdict},
 };
 
@@ -38,10 +38,10 @@ const ADMIN_CONTROL_TIME: Nanos = Nanos::secs(6);
 /// own possible mistake, if any.
 pub fn decide(
     plan: &Plan<Installed>,
-    result: RunResult,
+    result: Outcome,
     possible_mistake: SuspectedMistake,
-    run_control: impl Fn(&Plan<Installed>) -> (RunResult, Option<SuspectedMistake>),
-) -> RunResult {
+    run_control: impl Fn(&Plan<Installed>) -> (Outcome, Option<SuspectedMistake>),
+) -> Outcome {
     let (check, controls) = match &possible_mistake.table {
         Some((name, node)) => {
             let controls = (0..ADMIN_CONTROL_SEEDS).map(|offset| admin_only_plan(plan, name, node.as_ref(), offset));
@@ -72,7 +72,7 @@ pub fn decide(
 
 /// Turns a control run's violation into a result without a verdict, whose `message` blames the system file. It drops
 /// the disks, the notes and the timeline, which describe the violation.
-fn into_setup_mistake(mut result: RunResult, check: &str, message: String) -> RunResult {
+fn into_setup_mistake(mut result: Outcome, check: &str, message: String) -> Outcome {
     let stats = &result.stats;
     let verdict = Verdict::new(Class::Harness, check, message, stats.steps, stats.simulated_ns, result.trace_hash);
     result.set_verdict(verdict);

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Plan, RunOptions, Seed, result::RunResult};
+use harness::{Outcome, Plan, RunOptions, Seed};
 
 use crate::{
     check::SURVIVES,
@@ -38,7 +38,7 @@ pub fn find(plan: &Plan<Installed>, job: &Job) -> ExpectedState {
 /// creates the job for a plan.
 pub fn find_reseeded(
     plan: &Plan<Installed>,
-    result: &RunResult,
+    result: &Outcome,
     new_job: &dyn Fn(&Plan<Installed>) -> Job,
 ) -> Option<BTreeMap<usize, StateOutputs>> {
     let has_begin_step = begin_positions(plan).next().is_some();

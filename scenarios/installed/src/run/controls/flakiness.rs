@@ -6,14 +6,13 @@
 use std::{cell::RefCell, ops::Range, rc::Rc};
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     cases::{
         CaseOutcome, TIMING_ASSUMPTIONS,
         cause::{Cause, Diagnosis, RACE_DELAY_MAX},
     },
     plan::{Knob, Nanos},
     pool::interrupt,
-    result::RunResult,
 };
 
 use crate::{
@@ -59,8 +58,8 @@ type TestPlan = Plan<Installed>;
 /// If `known` accepts timing assumptions, returns the fingerprints of the failures in `result` that are such.
 pub fn accepted_timing_assumptions(
     plan: &TestPlan,
-    result: &RunResult,
-    run: &dyn Fn(&TestPlan) -> RunResult,
+    result: &Outcome,
+    run: &dyn Fn(&TestPlan) -> Outcome,
 ) -> Vec<String> {
     if plan.setup.standalone_test().is_none() || plan.setup.known.iter().all(|entry| entry.text() != TIMING_ASSUMPTIONS)
     {
@@ -112,13 +111,13 @@ impl Input {
 /// Runs variants of one failing plan, each at most once, so that the failures of a run share their experiments.
 pub struct Reruns<'a> {
     plan: TestPlan,
-    run: &'a dyn Fn(&TestPlan) -> RunResult,
-    results: RefCell<Vec<(TestPlan, Rc<RunResult>)>>,
+    run: &'a dyn Fn(&TestPlan) -> Outcome,
+    results: RefCell<Vec<(TestPlan, Rc<Outcome>)>>,
 }
 
 impl<'a> Reruns<'a> {
     /// Prepares experiments on `plan`, which had this `result`.
-    pub fn new(plan: &TestPlan, result: &RunResult, run: &'a dyn Fn(&TestPlan) -> RunResult) -> Self {
+    pub fn new(plan: &TestPlan, result: &Outcome, run: &'a dyn Fn(&TestPlan) -> Outcome) -> Self {
         let plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
         Self { results: RefCell::new(vec![(plan.clone(), Rc::new(result.clone()))]), plan, run }
     }
@@ -136,12 +135,12 @@ impl<'a> Reruns<'a> {
     }
 
     /// Returns the result of a variant of the plan.
-    pub fn result(&self, plan: &TestPlan) -> Rc<RunResult> {
+    pub fn result(&self, plan: &TestPlan) -> Rc<Outcome> {
         if let Some((_, result)) = self.results.borrow().iter().find(|(earlier, _)| earlier.knobs == plan.knobs) {
             return Rc::clone(result);
         }
         if interrupt::happened() {
-            return Rc::new(RunResult::harness("interrupted", "the command was interrupted"));
+            return Rc::new(Outcome::harness("interrupted", "the command was interrupted"));
         }
         let result = Rc::new((self.run)(plan));
         self.results.borrow_mut().push((plan.clone(), Rc::clone(&result)));

@@ -6,10 +6,9 @@
 //! their own, and their failures have the usual fingerprints.
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     evidence::Row,
     plan::{Nanos, Step, When},
-    result::RunResult,
 };
 
 use crate::spec::{
@@ -58,7 +57,7 @@ impl SweptPowerLoss {
 /// recur, the result records that the sweep was left unfinished.
 ///
 /// `run_power_loss` runs the plan with the given power loss instead of its sweeps.
-pub fn confirm_suspect(suspect: &SweptPowerLoss, run_power_loss: impl Fn(&SweptPowerLoss) -> RunResult) -> RunResult {
+pub fn confirm_suspect(suspect: &SweptPowerLoss, run_power_loss: impl Fn(&SweptPowerLoss) -> Outcome) -> Outcome {
     let mut power_loss = suspect.clone();
     let mut result = run_power_loss(&power_loss);
     if !result.verdict.class.is_violation() {

@@ -8,10 +8,9 @@
 //! also needed for a known failure, because `run` saves that plan, too.
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     evidence::Row,
     plan::{FactValue, Step, When},
-    result::RunResult,
 };
 
 use crate::spec::{Installed, steps::Action};
@@ -30,8 +29,8 @@ const UNMATCHABLE_PATTERN: &str = "\u{1}";
 /// fails with the same fingerprint, its list of unnecessary steps replaces the one in `result`.
 pub fn mark_needless_steps(
     plan: &Plan<Installed>,
-    result: &mut RunResult,
-    run_control: impl FnOnce(&Plan<Installed>) -> RunResult,
+    result: &mut Outcome,
+    run_control: impl FnOnce(&Plan<Installed>) -> Outcome,
 ) {
     let Some(control) = control_plan(plan, result) else { return };
     let control_result = run_control(&control);
@@ -45,7 +44,7 @@ pub fn mark_needless_steps(
 
 /// Returns a copy of `plan` in which the steps that wait for a log line quoted by the failure never fire. Returns
 /// `None` if `result` is not a violation, or if none of these steps took effect.
-fn control_plan(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
+fn control_plan(plan: &Plan<Installed>, result: &Outcome) -> Option<Plan<Installed>> {
     if !result.verdict.class.is_violation() {
         return None;
     }

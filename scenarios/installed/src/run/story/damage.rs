@@ -6,8 +6,8 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use harness::{
     Body,
+    outcome::cause::{Cause, FileDamage},
     recorder::RecordedRun,
-    result::cause::{Cause, FileDamage},
     text::counted,
 };
 

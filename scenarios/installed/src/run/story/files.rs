@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Body, plan::Nanos, result::cause::Place};
+use harness::{Body, outcome::cause::Place, plan::Nanos};
 use machine::{
     cluster::HostId,
     disk::FileLoss,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use harness::{Body, check::Violation, result::Story};
+use harness::{Body, check::Violation, outcome::Story};
 use machine::payloads::Channel;
 
 use super::{

@@ -7,9 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     plan::{FactValue, Nanos, On, Step, When},
-    result::RunResult,
     system::FaultLabel,
 };
 
@@ -30,13 +29,13 @@ const AIM_DELAY_MAX: Nanos = Nanos::millis(100);
 /// Returns a label for each thing that may have caused a run's failure. In order, these are the kinds of faults and
 /// admin commands that took effect, the events that steps waited for, the function in which a program crashed, and the
 /// values that the plan picked where the system file offers a choice of several.
-pub fn possible_causes(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
+pub fn possible_causes(plan: &Plan<Installed>, result: &Outcome) -> Vec<String> {
     labels(plan, result, |_, _| BTreeMap::new())
 }
 
 /// Returns the cause for the `known` entry of a shrunk plan. It is like [`possible_causes`], but names each guilty
 /// fault together with its file or function, in a part that a control run must confirm.
-pub fn suggested_cause(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
+pub fn suggested_cause(plan: &Plan<Installed>, result: &Outcome) -> Vec<String> {
     labels(plan, result, |plan, notes| {
         let mut faults = fault_labels(plan, notes);
         // Next to an aimed fault, the others usually only prepare or reveal the damage, as other steps could.
@@ -99,7 +98,7 @@ fn describe_event(on: &On) -> Option<String> {
 /// Returns the labels of [`possible_causes`], except that each fault that `blame` selects gets one `caused by` label.
 fn labels(
     plan: &Plan<Installed>,
-    result: &RunResult,
+    result: &Outcome,
     blame: impl Fn(&Plan<Installed>, &used::RunNotes) -> BTreeMap<usize, FaultLabel>,
 ) -> Vec<String> {
     // If a `sweep` step found the failure, the result comes from rerunning the plan with a single power loss instead.

@@ -7,14 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     any::{AnyPlan, CutPlan, Diagnosis, RunVariant, Search},
     failure::SubjectKind,
+    outcome::cause::{Cause, FileDamage, GuiltyStep, Place},
     plan::{FactValue, When},
-    result::{
-        RunResult,
-        cause::{Cause, FileDamage, GuiltyStep, Place},
-    },
     verdict::Class,
 };
 use machine::disk::DiskModel;
@@ -42,7 +39,7 @@ const SEARCH_CALLS_MAX: u64 = 2_000_000;
 const GUESSES_MAX: usize = 2;
 
 /// Searches for the fault that causes the failure in `result`, and passes each extra run to `run`.
-pub fn find(original: &AnyPlan, result: &RunResult, search: Search, run: RunVariant<'_>) -> Diagnosis {
+pub fn find(original: &AnyPlan, result: &Outcome, search: Search, run: RunVariant<'_>) -> Diagnosis {
     let plan = original.typed();
     let original_steps = plan.steps.len();
     // If a `sweep` step found the failure, the result comes from a plan with a single power loss instead.
@@ -94,11 +91,11 @@ pub fn find(original: &AnyPlan, result: &RunResult, search: Search, run: RunVari
 struct Experiments<'a, 'r> {
     original: &'a AnyPlan,
     plan: &'a Plan<Installed>,
-    result: &'a RunResult,
+    result: &'a Outcome,
     faults: &'a InjectedFaults<'a>,
     run: RunVariant<'r>,
     /// The result of each plan so far, by its text, because different cuts often give the same plan.
-    results: BTreeMap<String, RunResult>,
+    results: BTreeMap<String, Outcome>,
     /// The system calls of the extra runs so far.
     calls: u64,
     /// The first cut that failed in another way, with nothing to show that it is the same bug.
@@ -111,23 +108,23 @@ struct Experiments<'a, 'r> {
 
 impl<'a> Experiments<'a, '_> {
     /// Runs a variant of the plan. Returns `None` if that gives no verdict.
-    fn run(&mut self, plan: &Plan<Installed>, with_story: bool) -> Option<RunResult> {
+    fn run(&mut self, plan: &Plan<Installed>, with_story: bool) -> Option<Outcome> {
         let text = plan.to_string();
         if !self.results.contains_key(&text) {
             let result = (self.run)(&self.original.erase_plan(plan.clone()), with_story)?;
             self.calls += result.verdict.step;
             self.results.insert(text.clone(), result);
         }
-        let has_verdict = |result: &&RunResult| !matches!(result.verdict.class, Class::Harness | Class::Inconclusive);
+        let has_verdict = |result: &&Outcome| !matches!(result.verdict.class, Class::Harness | Class::Inconclusive);
         self.results.get(&text).filter(has_verdict).cloned()
     }
 
     /// Runs a variant of the plan, and returns its result if the checkers found nothing.
-    fn passing(&mut self, plan: &Plan<Installed>) -> Option<RunResult> {
+    fn passing(&mut self, plan: &Plan<Installed>) -> Option<Outcome> {
         self.run(plan, false).filter(|result| !result.verdict.class.is_violation())
     }
 
-    fn fails_alike(&self, result: &RunResult) -> bool {
+    fn fails_alike(&self, result: &Outcome) -> bool {
         result.verdict.fingerprint == self.result.verdict.fingerprint
     }
 
@@ -268,7 +265,7 @@ impl<'a> Experiments<'a, '_> {
     }
 
     /// Returns a diagnosis that has a failing cut and its report lines, but no guilty step yet.
-    fn diagnosis_with_cut(&mut self, index: usize, cut: &Cut, failed: RunResult, is_same_bug: bool) -> Diagnosis {
+    fn diagnosis_with_cut(&mut self, index: usize, cut: &Cut, failed: Outcome, is_same_bug: bool) -> Diagnosis {
         let is_shorter = cut.plan.steps.len() < self.plan.steps.len();
         let mut diagnosis = Diagnosis { lines: self.describe_cut(index, cut, &failed, is_shorter), ..<_>::default() };
         if !super::is_lost_write_search_cheap(failed.verdict.step) || !is_same_bug {
@@ -383,7 +380,7 @@ impl<'a> Experiments<'a, '_> {
     }
 
     /// Returns the report lines about a cut that failed, and that passed without its suspect.
-    fn describe_cut(&self, index: usize, cut: &Cut, failed: &RunResult, is_shorter: bool) -> Vec<String> {
+    fn describe_cut(&self, index: usize, cut: &Cut, failed: &Outcome, is_shorter: bool) -> Vec<String> {
         let steps = self.name_steps(index);
         let mut line = if is_shorter {
             let (kept, all) = (cut.plan.steps.len(), self.plan.steps.len());
@@ -436,11 +433,11 @@ impl<'a> Experiments<'a, '_> {
 }
 
 /// Returns the name of the machine on which a run's failure was detected.
-fn failed_machine(result: &RunResult) -> Option<&str> {
+fn failed_machine(result: &Outcome) -> Option<&str> {
     result.failure_details()?.machine.as_deref()
 }
 
 /// Returns the faults that affected files in a failing run, the likeliest cause first.
-fn file_damages(result: &RunResult) -> &[FileDamage] {
+fn file_damages(result: &Outcome) -> &[FileDamage] {
     result.story.as_ref().map_or(&[], |story| &story.file_damages)
 }

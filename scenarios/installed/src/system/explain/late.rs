@@ -1,6 +1,6 @@
 //! Reruns a failing plan to test whether a missing item is only late.
 
-use harness::{Plan, plan::Nanos, result::RunResult, verdict::Class};
+use harness::{Outcome, Plan, plan::Nanos, verdict::Class};
 
 use crate::{
     run::{self, used::RunNotes},
@@ -24,7 +24,7 @@ const LATE_ITEM_WAIT_FACTOR_MIN: u64 = 3;
 ///
 /// Returns `None` unless the run failed because an item never arrived while others arrived late. `budget_factor`
 /// multiplies the usual budget for that run.
-pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_factor: u64) -> Option<String> {
+pub fn check_if_only_late(plan: &Plan<Installed>, result: &Outcome, budget_factor: u64) -> Option<String> {
     if !result.story.as_ref().is_some_and(|story| story.may_be_late) {
         return None;
     }
@@ -41,7 +41,7 @@ pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_fac
         return Some(format!("it is only late: the run passes with `recovery = \"{wait}\"`"));
     }
 
-    let subject = |result: &RunResult| result.failure_details().and_then(|about| about.subject.clone());
+    let subject = |result: &Outcome| result.failure_details().and_then(|about| about.subject.clone());
     if subject(&rerun) == subject(result) && rerun.verdict.fingerprint == result.verdict.fingerprint {
         return Some(format!("it is still missing in a run that waits {wait}"));
     }
@@ -52,7 +52,7 @@ pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_fac
 /// Estimates how much simulated time a rerun can spend waiting for a missing item within its budget of system calls.
 /// The estimate uses the rate of calls in the failing run after its faults ended. The result is rounded down to whole
 /// minutes.
-fn affordable_wait(result: &RunResult, budget_factor: u64) -> Nanos {
+fn affordable_wait(result: &Outcome, budget_factor: u64) -> Nanos {
     let (calls, waited_ns) = RunNotes::from_result(result).recovery;
     let budget = LATE_ITEM_CALLS_MAX * budget_factor;
     let affordable_ns = u128::from(waited_ns) * u128::from(budget) / u128::from(calls.max(1));

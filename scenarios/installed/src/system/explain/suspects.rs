@@ -1,6 +1,6 @@
 //! Lists the faults of a failing run for the harness, which tests with fresh seeds whether the failure needs each one.
 
-use harness::{Plan, any::Suspect, result::RunResult};
+use harness::{Outcome, Plan, any::Suspect};
 
 use crate::{
     spec::{Installed, secrets::Mask, steps::StepKind},
@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Returns each fault and command that took effect.
-pub fn list(plan: &Plan<Installed>, result: &RunResult) -> Vec<Suspect> {
+pub fn list(plan: &Plan<Installed>, result: &Outcome) -> Vec<Suspect> {
     // The result of a sweep belongs to another plan. After an endless loop, each rerun would take many seconds.
     if plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Sweep) || result.verdict.step == 0 {
         return Vec::new();

@@ -11,12 +11,11 @@
 use std::path::Path;
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     cases::{CaseOutcome, has_passed, nested_cases},
     evidence::{AssertionResult, Evidence, Row, Term},
     failure::{FailureSubject, SubjectKind},
     plan::{Nanos, Needs, RecordedFailure},
-    result::RunResult,
 };
 
 use crate::{
@@ -84,7 +83,7 @@ pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evid
 /// If a case of the user's test suite failed the run, requires a later run to pass that case, and each nested case that
 /// ran. These conditions go into `needs`. They replace the weaker condition on the total number of cases, which is the
 /// fallback if the test runner reports no individual cases.
-pub fn add_test_case_needs(result: &RunResult, needs: &mut Needs) {
+pub fn add_test_case_needs(result: &Outcome, needs: &mut Needs) {
     let subject = result.failure_details().and_then(|about| about.subject.as_ref());
     let Some(FailureSubject { kind: SubjectKind::TestCase, name, .. }) = subject else { return };
     let Some(cases) = result.cases.as_deref() else { return };
@@ -99,7 +98,7 @@ pub fn add_test_case_needs(result: &RunResult, needs: &mut Needs) {
 }
 
 /// Whether the run of `plan` with this `result` met `need`, one of the conditions that were recorded with a failure.
-pub fn is_met(plan: &Plan<Installed>, result: &RunResult, need: &Term) -> bool {
+pub fn is_met(plan: &Plan<Installed>, result: &Outcome, need: &Term) -> bool {
     match Need::from_term(need) {
         Some(Need::TestCase) => has_passed(result.cases.as_deref().unwrap_or_default(), need.name(0)),
         Some(Need::Lines) => {

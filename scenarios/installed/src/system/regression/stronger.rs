@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use harness::{
-    Plan,
+    Outcome, Plan,
+    outcome::cause::Place,
     plan::{FactValue, Nanos, On, Step, When},
-    result::{RunResult, cause::Place},
 };
 
 use crate::{
@@ -48,7 +48,7 @@ const DATA_EVENTS: [(&str, &str); 2] = [RENAME, ("file-written", "path")];
 
 /// Returns the variants of a plan whose run gave `result`, each with the number of steps in one of its rounds
 /// if it has any.
-pub fn variants(plan: &Plan<Installed>, result: &RunResult) -> Vec<(Plan<Installed>, Option<usize>)> {
+pub fn variants(plan: &Plan<Installed>, result: &Outcome) -> Vec<(Plan<Installed>, Option<usize>)> {
     let mut variants: Vec<_> = with_rounds(plan, result).into_iter().map(|(plan, round)| (plan, Some(round))).collect();
     let loses_power = plan.steps.iter().any(|step| step.action.step_kind() == StepKind::PowerLoss);
     if loses_power && !plan.knobs.get(knobs::LOSE_ALL) {
@@ -64,7 +64,7 @@ pub fn variants(plan: &Plan<Installed>, result: &RunResult) -> Vec<(Plan<Install
 }
 
 /// Returns the variants that repeat some of the plan's steps, each with the number of steps in a round.
-fn with_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<(Plan<Installed>, usize)> {
+fn with_rounds(plan: &Plan<Installed>, result: &Outcome) -> Vec<(Plan<Installed>, usize)> {
     let faults = InjectedFaults::new(plan, result);
     let guilty = result.guilty_step();
     let suspect = guilty.and_then(|guilty| faults.index_of(guilty.step)).or(faults.suspects.first().copied());
@@ -111,7 +111,7 @@ fn can_repeat(action: &Action, plan: &Plan<Installed>) -> bool {
 /// Returns rounds that inject the suspected fault right after an operation on the file that it damaged.
 fn aimed_at_file(
     plan: &Plan<Installed>,
-    result: &RunResult,
+    result: &Outcome,
     faults: &InjectedFaults<'_>,
     suspect: usize,
 ) -> Vec<Vec<Step<Action>>> {

@@ -6,7 +6,7 @@
 
 use std::{fs, path::Path};
 
-use harness::{event::wildcard, evidence::Term, result::RunResult};
+use harness::{Outcome, event::wildcard, evidence::Term};
 use machine::HERE;
 
 use crate::{
@@ -34,7 +34,7 @@ const OPTION_VARIABLES: [(&[&str], &[&str]); 6] = [
 ];
 
 /// Returns a need for each variable that the failing test inherited, and that its runner or its source code reads.
-pub fn needs(system: &SystemFile, result: &RunResult) -> Vec<Term> {
+pub fn needs(system: &SystemFile, result: &Outcome) -> Vec<Term> {
     let Some(shell) = system.shell() else { return Vec::new() };
     let mut unmentioned = shell.withheld_hashes();
     let words = system.test.iter().flat_map(|test| &test.command_words);

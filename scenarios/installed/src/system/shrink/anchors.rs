@@ -5,9 +5,8 @@
 //! later steps relative to it.
 
 use harness::{
-    Plan,
+    Outcome, Plan,
     plan::{Nanos, Node, On, Step, When},
-    result::RunResult,
 };
 
 use super::Candidate;
@@ -26,7 +25,7 @@ const EVENT_WAIT_SLACK: Nanos = Nanos::secs(5);
 
 /// Returns variants of a shrunk plan in which the first fault with a fixed time waits for an event on its machine
 /// instead: a recent file operation, or a message that it receives or sends. The most robust variant comes first.
-pub fn anchored_plans(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn anchored_plans(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let notes = RunNotes::from_result(result);
     let Some((fault, node)) = first_fixed_time_fault(plan, &notes) else { return Vec::new() };
 
@@ -57,7 +56,7 @@ pub fn anchored_plans(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candida
 }
 
 /// Returns a warning for the report if a shrunk plan still injects a fault at a fixed time, and not at an event.
-pub fn fixed_time_warning(plan: &Plan<Installed>, result: &RunResult) -> Option<String> {
+pub fn fixed_time_warning(plan: &Plan<Installed>, result: &Outcome) -> Option<String> {
     let notes = RunNotes::from_result(result);
     let (fault, _) = first_fixed_time_fault(plan, &notes)?;
     let number = fault.position + 1;

@@ -5,7 +5,7 @@
 //! *groupings*, with one such knob each, so that two delays that share a group in one grouping can be separated by
 //! another.
 
-use harness::{GenerateOptions, Plan, result::RunResult};
+use harness::{GenerateOptions, Outcome, Plan};
 
 use super::Candidate;
 use crate::{
@@ -30,7 +30,7 @@ const DELAY_SEED_MAX: u64 = 1 << 62;
 /// A race often needs two stalls, which may fall into different halves, so plain bisection is not enough. The delays
 /// are divided into groups. The candidates first keep only a half or a quarter of those groups, and then drop ever
 /// smaller parts, down to single groups.
-pub fn fewer_delays(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn fewer_delays(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let notes = used::RunNotes::from_result(result);
     let delay_count = notes.delays;
     let used_groups = notes.groups_of_delays;

@@ -5,7 +5,7 @@
 //! usually needs only one hold, and recurs with other seeds. So instead of dropping one hold at a time, the candidates
 //! keep only one or a few, and try several seeds.
 
-use harness::{Plan, plan::Nanos, result::RunResult, shrink::without_step};
+use harness::{Outcome, Plan, plan::Nanos, shrink::without_step};
 
 use super::{Candidate, seeds_to_try};
 use crate::{
@@ -23,7 +23,7 @@ const OTHER_SEED_COUNT: usize = 4;
 
 /// Returns variants of a failing plan that keep only some of its `hold` steps, which suspend one thread at a function.
 /// The most promising variant comes first. Returns none if the plan has fewer than two such steps.
-pub fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn fewer_holds(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let is_function_hold = |position: &usize| {
         let step = &plan.steps[*position];
         step.action.step_kind() == StepKind::Hold && awaited_function(step).is_some()

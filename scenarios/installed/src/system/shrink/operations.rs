@@ -2,7 +2,7 @@
 //!
 //! The operations of all steps are treated as one sequence, so a removed range may span several steps.
 
-use harness::{Plan, result::RunResult, shrink::without_step};
+use harness::{Outcome, Plan, shrink::without_step};
 
 use super::Candidate;
 use crate::{
@@ -32,7 +32,7 @@ const RARE_WORD_CANDIDATES_MAX: usize = 3;
 ///
 /// Targeted guesses come first. The remaining candidates each remove one half of the operations, then one quarter, and
 /// so on.
-pub fn fewer_operations(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn fewer_operations(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let count: usize = plan.steps.iter().map(|step| step.action.operations().len()).sum();
     if count == 0 {
         return Vec::new();
@@ -67,7 +67,7 @@ pub fn fewer_operations(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candi
 
 /// Returns variants of a failing plan that keep only the operations which share a rare word, such as a key name, with
 /// the output that the failure quotes. This often saves dozens of runs.
-fn select_by_rare_words(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+fn select_by_rare_words(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let operations: Vec<&str> =
         plan.steps.iter().flat_map(|step| step.action.operations()).map(|line| line.0.as_str()).collect();
 
@@ -95,7 +95,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the plan without the steps that its run never reached, or `None` if there are none. It keeps one step beyond
 /// the last that took effect, because that is the step during which the run failed.
-fn truncate_after_failure(plan: &Plan<Installed>, result: &RunResult) -> Option<Candidate> {
+fn truncate_after_failure(plan: &Plan<Installed>, result: &Outcome) -> Option<Candidate> {
     let failing_position = used::RunNotes::from_result(result).effective.into_iter().max().map_or(0, |last| last + 1);
     if failing_position + 1 >= plan.steps.len() {
         return None;

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use harness::{Plan, result::RunResult, shrink::without_step};
+use harness::{Outcome, Plan, shrink::without_step};
 
 use super::{Candidate, seeds_to_try};
 use crate::{
@@ -24,7 +24,7 @@ const CHECK_STEPS_MIN: usize = 5;
 
 /// Returns variants of a failing plan with fewer rounds (groups of steps that end with a `check`). They keep the
 /// failing round alone, then the last 2, 4, 8 and more rounds up to it, and then all rounds up to it.
-pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn fewer_rounds(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let kinds = step_kinds(plan);
     let mut candidates = Vec::new();
     if let Some(round) = last_active_round(&kinds, &used::RunNotes::from_result(result).effective) {
@@ -55,7 +55,7 @@ pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
 
 /// For a failing plan with many rounds (groups of steps that end with a `check`), returns a plan with only the round in
 /// which it failed. Returns `None` if the plan has fewer than [`CHECK_STEPS_MIN`] rounds, or if no fault took effect.
-pub fn failing_round(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
+pub fn failing_round(plan: &Plan<Installed>, result: &Outcome) -> Option<Plan<Installed>> {
     let kinds = step_kinds(plan);
     let check_count = kinds.iter().filter(|kind| **kind == StepKind::Check).count();
     if check_count < CHECK_STEPS_MIN {

@@ -3,7 +3,7 @@
 //! [`InjectedFaults`] ranks the faults, starting with those that happened close to the item that the failure is about.
 //! If that ranking is right, `shrink` can drop most of the plan in a single run.
 
-use harness::{Plan, result::RunResult};
+use harness::{Outcome, Plan};
 
 use super::Candidate;
 use crate::{
@@ -21,7 +21,7 @@ const SINGLE_FAULT_CANDIDATES_MAX: usize = 2;
 const RECENT_FAULTS_MAX: usize = 5;
 
 /// If the run suggests which fault did the damage, returns the plan cut down to that fault, the shortest cut first.
-pub fn damaging_fault(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn damaging_fault(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let faults = InjectedFaults::new(plan, result);
     let damage = result.story.iter().flat_map(|story| &story.file_damages).find(|damage| damage.is_suspect);
     let Some(damaging) = damage.and_then(|damage| faults.index_of(damage.step)) else { return Vec::new() };
@@ -37,7 +37,7 @@ pub fn damaging_fault(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candida
 
 /// Returns the next guesses for `shrink`: a plan for each of the most likely faults alone, and then the original plan
 /// cut off after the most likely one.
-pub fn likeliest_faults(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn likeliest_faults(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let faults = InjectedFaults::new(plan, result);
     let mut candidates = Vec::new();
     if can_keep_only_faults(plan) {
@@ -54,7 +54,7 @@ pub fn likeliest_faults(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candi
 
 /// Returns the guesses for `shrink` in case no single fault is enough. These are plans with the most likely fault and a
 /// growing number of those before it, and then the original plan cut off after half and three quarters of its faults.
-pub fn fault_ranges(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+pub fn fault_ranges(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate> {
     let faults = InjectedFaults::new(plan, result);
     let Some(suspect) = faults.suspects.first() else { return Vec::new() };
     let end = suspect + 1;

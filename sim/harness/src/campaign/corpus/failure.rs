@@ -19,10 +19,10 @@ use crate::{
         save::{self, CUT_PLAN_FILE, PARTIAL_EXTENSION},
     },
     known,
+    outcome::cause::Cause,
     plan::{decode_utf8, error::Problem},
     pool::FinishedJob,
     report::{blame::Blame, cause, page::Others},
-    result::cause::Cause,
     verdict::Class,
 };
 

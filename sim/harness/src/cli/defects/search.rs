@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     any::AnyPlan,
     cli::{meter, tested::TestedSystem},
+    outcome::Outcome,
     pool::auxiliary_runs,
-    result::RunResult,
     run::{Redraw, RunOptions},
     scenario::GenerateOptions,
     system::Tried,
@@ -149,7 +149,7 @@ fn any_control_fails(plan: &AnyPlan) -> bool {
     (0..=CONTROLS).any(|control| run(plan, with_other_details(control)).verdict.class.is_violation())
 }
 
-fn run(plan: &AnyPlan, options: RunOptions) -> RunResult {
+fn run(plan: &AnyPlan, options: RunOptions) -> Outcome {
     if auxiliary_runs::needs_worker(plan.system) {
         return auxiliary_runs::in_worker(plan.system, plan.to_string(), options, None);
     }

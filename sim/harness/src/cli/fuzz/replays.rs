@@ -23,7 +23,7 @@ use crate::{
         regression_plan::RegressionPlan,
         regression_test::{
             RegressionTest, fails_in_setup,
-            trial::{self, Goal, Outcome, Trial},
+            trial::{self, Conclusion, Goal, Trial},
         },
     },
     verdict::Class,
@@ -200,7 +200,9 @@ impl Replayer<'_> {
         for (trial, index) in trials.iter().zip(indexes) {
             let is_accepted = trial.test.accepts_weak() && !trial.may_hide_failure();
             let progress = &mut progress[index];
-            if progress.result == Some(ReplayResult::Gone) && trial.outcome() == Outcome::ProvesNothing && !is_accepted
+            if progress.result == Some(ReplayResult::Gone)
+                && trial.conclusion() == Conclusion::ProvesNothing
+                && !is_accepted
             {
                 progress.result = None;
                 progress.why_untested = Some("too few runs of its regression test count as a pass".to_owned());

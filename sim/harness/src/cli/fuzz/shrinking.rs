@@ -21,9 +21,9 @@ use crate::{
     },
     cli::{input, shrink},
     known,
+    outcome::Outcome,
     pool::{Pool, interrupt},
     questions::{choices, known_entry, regression_test::measure, shrinker::Shrinker, shrunk::ShrunkPlan},
-    result::RunResult,
 };
 
 /// A campaign skips shrinking a failure once it has shrunk this many others that look like the same bug. Such a failure
@@ -237,7 +237,7 @@ fn find_starting_plan(
     shrinker: &Shrinker,
     failure: &CorpusFailure,
     cut: Option<&AnyPlan>,
-) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
+) -> anyhow::Result<Option<(AnyPlan, Outcome)>> {
     let record = &failure.record;
     for plan in failure.shrunk.iter().chain(cut).chain(&failure.original) {
         let (result, _) = shrinker.run_confirmed(plan)?;

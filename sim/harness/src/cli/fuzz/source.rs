@@ -26,8 +26,8 @@ use crate::{
     },
     error::Refused,
     evidence::Row,
+    outcome::Outcome,
     questions::regression_plan::RegressionPlan,
-    result::RunResult,
     scenario::GenerateOptions,
     system::KnownEntry,
     version,
@@ -160,7 +160,7 @@ impl PlanSource {
     /// Decides whether the run of a `--plan` file says anything about the failure that the file records. A pass that
     /// missed the conditions of that failure becomes `unarmed` (proves nothing). The decision is also counted in
     /// `result`, so that the campaign can tell whether each file was tested. Does nothing for random plans.
-    pub fn validate_pass(&self, seed: u64, result: &mut RunResult) {
+    pub fn validate_pass(&self, seed: u64, result: &mut Outcome) {
         let Some(index) = self.plan_file_index(seed) else { return };
         let regression = &self.regressions[index];
         regression.validate_pass(result);
@@ -172,7 +172,7 @@ impl PlanSource {
 
     /// Removes the names of the host files that a run used from `result`, and returns them in the form that
     /// [`PlanSource::locate_file`] expects. The corpus records these files, to notice when one changes.
-    pub fn take_used_files(&self, plan: &AnyPlan, result: &mut RunResult) -> Vec<String> {
+    pub fn take_used_files(&self, plan: &AnyPlan, result: &mut Outcome) -> Vec<String> {
         let names = result.evidence.take_used_files();
         if self.is_random() {
             return names;

@@ -6,7 +6,7 @@ use crate::{
         exit_status::{Assessment, CAMPAIGN_SUITE, InconclusiveReason},
         failure_text,
     },
-    result::RunResult,
+    outcome::Outcome,
     text::inline,
     verdict::Class,
 };
@@ -52,7 +52,7 @@ impl Case {
     }
 
     /// Creates the case for a run, with its verdict class but without a failure report.
-    pub(crate) fn for_run(plan: &AnyPlan, result: &RunResult) -> Self {
+    pub(crate) fn for_run(plan: &AnyPlan, result: &Outcome) -> Self {
         let mut name = if plan.is_recording { plan.title() } else { format!("seed {}", plan.seed) };
         if let Some(incident) = &plan.history {
             name.push_str(&format!(", events of {incident}"));
@@ -66,7 +66,7 @@ impl Case {
 
     /// Creates the case for a failed run, with its full report. `commands` are the command lines
     /// that reproduce it.
-    pub(crate) fn for_failed_run(plan: &AnyPlan, result: &RunResult, stderr: &str, commands: String) -> Self {
+    pub(crate) fn for_failed_run(plan: &AnyPlan, result: &Outcome, stderr: &str, commands: String) -> Self {
         let verdict = &result.verdict;
         let detail = verdict.detail.lines().next().unwrap_or_default();
         Self {

@@ -11,13 +11,14 @@ use serde_json::{Value, json};
 use crate::{
     any::AnyPlan,
     evidence::{Ending, Evidence, Row},
-    known, properties,
-    result::RunResult,
+    known,
+    outcome::Outcome,
+    properties,
 };
 
 /// Returns the `--json` object for one run: its plan's scenario and seed, its verdict and failures, and what it did and
 /// checked.
-pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
+pub(crate) fn run(plan: &AnyPlan, result: &Outcome) -> Value {
     // Suspects are the steps that may have caused the failure. They are stored from 0, but users count from 1.
     let suspects: Option<Vec<_>> =
         result.story.as_ref().map(|story| story.suspects.iter().map(|position| position + 1).collect());
@@ -49,7 +50,7 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
 }
 
 /// Returns the `explanation` object of a failure that has a story: the guess, and the results of the experiments.
-pub(crate) fn explanation(result: &RunResult) -> Option<Value> {
+pub(crate) fn explanation(result: &Outcome) -> Option<Value> {
     let story = result.story.as_ref()?;
     let guilty = story.guilty.as_ref();
     Some(json!({

@@ -156,7 +156,7 @@ mod tests {
     use crate::{
         any::AnyPlan,
         counter,
-        result::RunResult,
+        outcome::Outcome,
         run::{IdleStep, RunStats},
         verdict::Verdict,
     };
@@ -171,7 +171,7 @@ mod tests {
             (Some("issue-2"), Class::Safety),
         ] {
             let plan = crate::Plan { history: history.map(str::to_owned), ..counter::plan(1) };
-            let mut result = RunResult::harness("", "");
+            let mut result = Outcome::harness("", "");
             result.verdict = Verdict::new(class, "check", "detail", 0, 0, 0);
             result.stats = RunStats {
                 operations_committed: 5,

@@ -16,7 +16,7 @@ use crate::{
     pool::{FinishedJob, Pool, interrupt},
     questions::regression_test::{
         RegressionTest, WEAK_TEST_REMEDY, fails_in_setup,
-        trial::{self, Goal, Outcome, Trial},
+        trial::{self, Conclusion, Goal, Trial},
     },
     text::{counted, inline},
     verdict::Class,
@@ -94,7 +94,7 @@ pub fn report(
         notes += &format!("not counted: {seeds} whose setup failed, as it did before\n");
     }
     notes += &trial.aim_lines();
-    let is_weak = |status| status == exit::PASSED && trial.outcome() == Outcome::ProvesNothing;
+    let is_weak = |status| status == exit::PASSED && trial.conclusion() == Conclusion::ProvesNothing;
     let status_for = |status| match replayed.differences {
         // Whatever the other seeds do, the saved plan does not reproduce its failure.
         Some(_) => exit::NOT_AS_RECORDED,
@@ -135,8 +135,8 @@ pub fn report(
     }
     let mut entry = json_entry(replayed.file, replayed.differences, runs.take_json(), &assessment);
     entry["too_weak"] = json!(is_weak);
-    let is_void = assessment.status == exit::VOID && trial.outcome() == Outcome::RuledOut;
-    entry["outcome"] = json!(if is_void { Outcome::ProvesNothing } else { trial.outcome() });
+    let is_void = assessment.status == exit::VOID && trial.conclusion() == Conclusion::RuledOut;
+    entry["outcome"] = json!(if is_void { Conclusion::ProvesNothing } else { trial.conclusion() });
     entry["notes"] = json!(Vec::from_iter(notes.lines()));
     if let Some(done) = runs.first_failure() {
         let plan = test.regression.with_seed(done.number);

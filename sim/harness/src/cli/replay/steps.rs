@@ -6,15 +6,15 @@ use crate::{
     any::AnyPlan,
     evidence::Row,
     experiment::{Experiment, Variant},
+    outcome::Outcome,
     plan::Nanos,
     pool::Pool,
-    result::RunResult,
     run::{RunOptions, TimelineDetail},
     text::inline,
 };
 
 /// Returns a line for each step of the plan that took effect late or not at all.
-pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
+pub(super) fn late_or_idle(plan: &AnyPlan, result: &Outcome) -> String {
     let mut text = String::new();
     for (row, late_ms) in result.evidence.rows() {
         if let Row::Late(step) = row {

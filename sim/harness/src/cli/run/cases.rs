@@ -21,9 +21,9 @@ use crate::{
         test::{self, CaseFailure, Experiments, Finding},
     },
     failure::ReportedFailure,
+    outcome::Outcome,
     plan::Nanos,
     pool::{FinishedJob, Pool, interrupt, worker::Job},
-    result::RunResult,
     system::may_accept,
     text::{BAR, counted, inline},
     verdict::Class,
@@ -72,7 +72,7 @@ impl WorstOutcomes {
     }
 
     /// Merges in the outcomes of the test cases that one run reported, keeping the worse outcome for each case.
-    pub fn add(&mut self, result: &RunResult) {
+    pub fn add(&mut self, result: &Outcome) {
         for case in result.cases.iter().flatten() {
             let outcome = self.0.entry(case.name.clone()).or_insert(case.outcome);
             *outcome = case.outcome.max(*outcome);
@@ -322,7 +322,7 @@ impl FailingCase {
     }
 
     /// Saves a plan whose verdict is this failure. If that fails, the entry keeps the plan of its seed.
-    fn save_own_plan(&mut self, plan: &AnyPlan, result: RunResult, pool: &Pool, directory: &Path) {
+    fn save_own_plan(&mut self, plan: &AnyPlan, result: Outcome, pool: &Pool, directory: &Path) {
         let mut done = FinishedJob::new(0, result, String::new());
         if !is_long_suite(&done.result)
             && let Err(error) = pool.add_report(Job::new(0, plan), &mut done)
@@ -366,14 +366,14 @@ impl FailingCase {
 }
 
 /// Whether cases failed in a run of a suite that is too long to repeat each time.
-pub fn is_long_suite(result: &RunResult) -> bool {
+pub fn is_long_suite(result: &Outcome) -> bool {
     let has_several_cases = result.cases.as_ref().is_some_and(|cases| cases.len() > 1);
     result.verdict.check == TEST_CHECKER && has_several_cases && result.stats.steps > LONG_SUITE_CALLS
 }
 
 /// Whether a failed suite is too large for experiments on all of it. The reruns of its cases say more, and cost less. A
 /// crash can make the failed run itself short.
-pub fn is_large_suite(result: &RunResult) -> bool {
+pub fn is_large_suite(result: &Outcome) -> bool {
     const CASES_MAX: usize = 20;
     let has_many_cases =
         result.verdict.check == TEST_CHECKER && result.cases.as_ref().is_some_and(|it| it.len() > CASES_MAX);

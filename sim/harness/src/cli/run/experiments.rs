@@ -16,10 +16,10 @@ use crate::{
     any::{AnyPlan, Search},
     campaign::save,
     cli::output::progress,
+    outcome::{Outcome, cause::Cause},
     pool::{FinishedJob, Pool, worker::Job},
     questions::{blame, cause_proof, diagnosis, explanation, round},
     report::RunHistory,
-    result::{RunResult, cause::Cause},
     version,
 };
 
@@ -53,14 +53,14 @@ enum GroupKey {
 }
 
 impl Symptom {
-    pub fn from_result(result: &RunResult) -> Self {
+    pub fn from_result(result: &Outcome) -> Self {
         let guess = result.guessed_cause().filter(|_| !explanation::skips_experiments()).cloned();
         Self { fingerprint: result.verdict.fingerprint.clone(), guess }
     }
 }
 
 impl GroupKey {
-    fn from_result(result: &RunResult) -> Self {
+    fn from_result(result: &Outcome) -> Self {
         match result.confirmed_cause() {
             Some(cause) => Self::Cause(cause.clone()),
             None => Self::Fingerprint(result.verdict.fingerprint.clone()),

@@ -13,7 +13,7 @@ use crate::{
     cases::cause::{Cause, Diagnosis},
     cli::output,
     failure::ReportedFailure,
-    result::RunResult,
+    outcome::Outcome,
     text::inline,
 };
 
@@ -27,7 +27,7 @@ pub trait Experiments: Sync {
 
     /// Determines why the test failed with every seed, if there is a single reason. The arguments describe the first
     /// failing run.
-    fn diagnose_constant_failure(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always>;
+    fn diagnose_constant_failure(&self, plan: &AnyPlan, result: &Outcome) -> Option<Always>;
 
     /// Whether running the seeds would check nothing. Unlike [`Self::baseline`], this waits only if it has to.
     fn skips_seeds(&self) -> bool {
@@ -56,7 +56,7 @@ pub struct CaseFailure<'a> {
     /// The name of the case, unless the test failed as a whole.
     pub case: Option<&'a str>,
     /// The runs that had the failure, beginning with those in which it is the verdict. There is at least one.
-    pub runs: Vec<(&'a AnyPlan, &'a RunResult)>,
+    pub runs: Vec<(&'a AnyPlan, &'a Outcome)>,
     /// Whether every run had the failure, so that it needs no diagnosis.
     pub is_constant: bool,
     /// Whether the suite has more than one case.
@@ -70,14 +70,13 @@ pub struct CaseStudy {
     /// The cause of the failure.
     pub diagnosis: Diagnosis,
     /// A run whose verdict is the failure, if it is a better reproduction than the seed's own.
-    pub run: Option<(AnyPlan, RunResult)>,
+    pub run: Option<(AnyPlan, Outcome)>,
     /// An estimate of the system calls that the reruns made.
     pub spent_calls: u64,
 }
 
 /// The result of comparing simulated runs of a test, without injected delays, against one run outside the simulation.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Baseline {
     /// The failures that the comparison found, and that the seeds may not report.
     pub findings: Vec<Finding>,
@@ -96,7 +95,6 @@ pub struct Baseline {
 
 /// A failing test case, or a failure of the test suite outside any case, with its diagnosis.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Finding {
     /// The category under which the summary lists the failure.
     pub cause: Cause,
@@ -111,7 +109,7 @@ pub struct Finding {
     /// The lines of the test's output that belong to the failure.
     pub output: Vec<String>,
     /// A simulated run that shows the failure, so that its plan can be saved.
-    pub run: Option<Arc<(AnyPlan, RunResult)>>,
+    pub run: Option<Arc<(AnyPlan, Outcome)>>,
 }
 
 impl Baseline {

@@ -13,10 +13,10 @@ use crate::{
     evidence::Row,
     experiment::work,
     known,
+    outcome::Outcome,
     plan::RecordedFailure,
     pool::is_ended_by_host,
     questions::regression_plan::RegressionPlan,
-    result::RunResult,
     text::{counted, inline},
     verdict::Class,
 };
@@ -133,7 +133,7 @@ impl Aims {
 
     /// Records a run, and returns whether it has the recorded failure, even if `known` accepts that. With `is_strict`,
     /// any new violation of the same checker counts too, because an edit may reword it.
-    pub fn add(&mut self, run: AimedRun, result: &RunResult, is_strict: bool) -> bool {
+    pub fn add(&mut self, run: AimedRun, result: &Outcome, is_strict: bool) -> bool {
         let series = &mut self.series[run.series];
         let RegressionPlan { plan, failure, .. } = &series.test;
         let verdict = &result.verdict;

@@ -13,6 +13,7 @@ use crate::{
     any::{AnyPlan, StrongerPlan},
     experiment::{Answer, Experiment, Why, stop_if, work},
     notices,
+    outcome::Outcome,
     plan::{Needs, Recorded, measured::MeasuredTest},
     pool::{FinishedJob, Pool, interrupt},
     questions::{
@@ -20,7 +21,6 @@ use crate::{
         fix_confidence::Sightings,
         regression_plan::{RegressionPlan, may_hide_failure},
     },
-    result::RunResult,
     text::counted,
 };
 
@@ -52,7 +52,7 @@ pub struct Measurement {
 
 /// Returns the candidates that come from the `plan` with which shrinking starts, and from the `uncut` plan behind it.
 /// Shrinking removes whatever one seed does not need, but those steps and knobs often make other seeds fail.
-pub fn unshrunk_variants(plan: &AnyPlan, failure: &RunResult, uncut: Option<&AnyPlan>) -> Vec<StrongerPlan> {
+pub fn unshrunk_variants(plan: &AnyPlan, failure: &Outcome, uncut: Option<&AnyPlan>) -> Vec<StrongerPlan> {
     if explanation::skips_experiments() {
         return Vec::new();
     }
@@ -71,7 +71,7 @@ pub fn unshrunk_variants(plan: &AnyPlan, failure: &RunResult, uncut: Option<&Any
 pub fn measure(
     pool: Pool,
     plan: &AnyPlan,
-    failure: &RunResult,
+    failure: &Outcome,
     unshrunk: Vec<StrongerPlan>,
     seeds_max: usize,
 ) -> io::Result<Option<Measurement>> {
@@ -87,7 +87,7 @@ pub fn measure_with(
     experiment: &mut Experiment<'_>,
     deadline: Option<Instant>,
     plan: &AnyPlan,
-    failure: &RunResult,
+    failure: &Outcome,
     unshrunk: Vec<StrongerPlan>,
     seeds_max: usize,
 ) -> io::Result<Option<Measurement>> {
@@ -199,7 +199,7 @@ struct Candidate<'a> {
     variant: StrongerPlan,
     regression: RegressionPlan,
     /// The failure to reproduce.
-    failure: &'a RunResult,
+    failure: &'a Outcome,
     test: MeasuredTest,
     /// Whether a run was rejected because it may hide the failure.
     may_hide: bool,
@@ -213,7 +213,7 @@ struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    fn new(variant: StrongerPlan, original: &AnyPlan, failure: &'a RunResult) -> Self {
+    fn new(variant: StrongerPlan, original: &AnyPlan, failure: &'a Outcome) -> Self {
         let saved = AnyPlan {
             recorded: Some(Recorded::of(&failure.verdict, "")),
             failure_details: failure.failure_details().cloned().map(Into::into),
@@ -296,7 +296,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// Drops the steps that had no effect in a failing run from those that a pass needs.
-    fn narrow_needs(&mut self, plan: &AnyPlan, result: &RunResult) {
+    fn narrow_needs(&mut self, plan: &AnyPlan, result: &Outcome) {
         let effective = Needs { round: self.test.round, ..plan.needs_from_run(result) }.steps_within_round();
         self.test.needs.retain(|step| effective.contains(step));
     }

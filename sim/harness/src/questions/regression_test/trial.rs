@@ -64,7 +64,7 @@ pub enum Goal {
 /// The answer of a regression test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Outcome {
+pub enum Conclusion {
     /// A run has a violation.
     Fails,
     /// The bug would have shown in as many runs as passed.
@@ -172,13 +172,13 @@ impl Trial {
         }
     }
 
-    pub fn outcome(&self) -> Outcome {
+    pub fn conclusion(&self) -> Conclusion {
         if self.has_failed || self.has_known_failure {
-            Outcome::Fails
+            Conclusion::Fails
         } else if self.has_enough_passes() && self.has_tried_aims && !self.may_hide {
-            Outcome::RuledOut
+            Conclusion::RuledOut
         } else {
-            Outcome::ProvesNothing
+            Conclusion::ProvesNothing
         }
     }
 

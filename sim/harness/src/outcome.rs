@@ -23,7 +23,7 @@ use crate::{
 
 /// The result of a run. It contains no real times and no host paths, so two runs of the same plan have equal results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RunResult {
+pub struct Outcome {
     /// A pass, or the first failure and its position in the trace. Use `set_verdict` to change it, so that `failures`
     /// stays consistent.
     pub verdict: Verdict,
@@ -99,7 +99,6 @@ pub struct RunResult {
 /// The detailed account of a failing run for its report: the full timeline, and what happened to the failure's subject
 /// (such as the key that was lost).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Story {
     /// The complete timeline, starting at the first step.
     pub timeline: Vec<String>,
@@ -141,7 +140,7 @@ pub struct Story {
 #[serde(transparent)]
 pub struct SystemNotes(serde_json::Value);
 
-impl RunResult {
+impl Outcome {
     /// Builds the outcome of a finished run. The verdict is a checker's violation if there is one, or else the failure
     /// in `ended`. Without either, the run passes, unless it missed an event in the plan's `trigger` list, or none of
     /// its faults had any effect. Such a run is `unarmed`: it proves nothing.
