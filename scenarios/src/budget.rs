@@ -92,11 +92,6 @@ impl Losses {
         }
     }
 
-    /// Lost stores that unsafe recovery gives up.
-    pub fn given_up(&self) -> &SortedVectorSet<Node> {
-        &self.given_up
-    }
-
     /// Whether stores are lost that no recovery gives up.
     pub fn has_unrecovered(&self) -> bool {
         self.lost.difference(&self.given_up).next().is_some()
