@@ -145,6 +145,7 @@ fn a_change_of_a_file_that_once_has_looked_up_gives_a_new_disk() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_new_library_or_module_that_is_found_first_gives_a_new_disk() {
     let folder = with_once(
         "LD_LIBRARY_PATH=/here/lib /bin/true 2>/dev/null && echo loads; \

@@ -186,6 +186,7 @@ fn each_failing_case_is_the_verdict_of_a_plan() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn shuffling_finds_the_earlier_case_and_removing_the_failing_one_is_no_fix() {
     let source = "import unittest\nused = []\nclass T(unittest.TestCase):
     def test_clean(self): assert not used

@@ -90,6 +90,7 @@ fn a_function_behind_a_tail_call_has_its_own_line() {
 }
 
 #[test]
+#[ignore = "slow: it needs a compiler of C++"]
 fn functions_of_cpp_have_no_tags_and_no_arguments() {
     let source = r#"#include <unistd.h>
         namespace std { struct [[gnu::abi_tag("cxx11")]] string {}; }

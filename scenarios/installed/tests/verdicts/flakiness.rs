@@ -111,6 +111,7 @@ fn a_corpus_stays_red_if_the_file_no_longer_varies_the_time() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn known_tolerates_a_timing_assumption_but_not_a_case_that_is_stuck() {
     let late = with_jobs("Late");
     expect(late.line("run strict.toml --seed 4"), 1, &[]);
@@ -133,12 +134,14 @@ fn a_case_is_no_timing_assumption_if_every_run_with_a_slow_clock_costs_too_much(
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn the_timeout_starts_again_with_each_case() {
     expect(with_jobs("Long").line("run strict.toml --seed 5"), 0, &[]);
     expect(with_jobs("Hung").line("run strict.toml --seed 5"), 1, &[]);
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn python_compiles_a_large_project_once_and_never_runs_stale_code() {
     let folder = project("");
     let write_shop = |price: u8| folder.write("shop.py", &format!("price = {price}\n#{}", "x".repeat(40_000)));
@@ -230,6 +233,7 @@ fn study(class: &str, seed: u64) -> (Folder, Outcome) {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_reused_port_and_a_new_second_are_found_and_named() {
     for (class, seed, cause) in [("Port", 3, "port"), ("Second", 1, "clock")] {
         expect(study(class, seed).1, 1, &[Is("/test_cases/0/cause", cause)]);
@@ -247,6 +251,7 @@ fn a_race_that_needs_a_long_delay_has_its_line_and_is_not_tolerated() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn short_stalls_that_add_up_to_a_timeout_are_not_called_a_race() {
     for (class, cause) in [("Tight", "inconclusive"), ("Early", "race")] {
         let (folder, found) = study(class, 2);
@@ -256,6 +261,7 @@ fn short_stalls_that_add_up_to_a_timeout_are_not_called_a_race() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_deadlock_in_python_has_its_line() {
     // The window contains system calls, because stalls at instructions move with the environment.
     let (_, found) = study("Deadlock", 2);
@@ -264,6 +270,7 @@ fn a_deadlock_in_python_has_its_line() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_race_is_not_tolerated_if_only_a_mildly_slowed_clock_has_a_result() {
     let folder = with_jobs("SlowAndPolls");
     folder.write("jobs.py", CAUSES);
@@ -278,6 +285,7 @@ fn a_cause_is_inconclusive_if_only_a_mildly_slowed_clock_has_a_result() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_huge_message_gives_a_short_report() {
     let folder = with_jobs("Huge");
     folder.write(

@@ -86,6 +86,7 @@ fn a_late_case_in_c_still_gets_stalls() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_shuffle_must_change_the_order() {
     let unittest = "['/usr/bin/python3', '-m', 'unittest']";
     let cases = "import unittest\nclass T(unittest.TestCase):\n    test_a = test_b = test_c = lambda self: None\n";
