@@ -31,6 +31,12 @@ fn crates_and_modules_use_only_what_their_layers_allow() {
     assert_none(&layers::check(&Workspace::read()));
 }
 
+#[test]
+fn the_changelog_begins_with_this_version() {
+    let heading = include_str!("../../CHANGELOG.md").lines().find(|line| line.starts_with("## "));
+    assert_eq!(heading.and_then(|heading| heading.split(' ').nth(1)), Some(env!("CARGO_PKG_VERSION")));
+}
+
 #[track_caller]
 fn assert_none(findings: &[Finding]) {
     assert!(findings.is_empty(), "\n{}", findings.iter().map(|finding| format!("{finding}\n")).collect::<String>());

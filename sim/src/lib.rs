@@ -108,7 +108,6 @@
 //! panics with a message that names them and their replacements.
 
 #![warn(missing_docs)]
-
 // The build script explains how to set this flag.
 #![cfg(madsim)]
 

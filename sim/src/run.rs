@@ -158,6 +158,8 @@ where
     recorder.report_costs();
     let mut recorded = recorder.recorded();
     let events = recorded.file.take();
+    // The verdict must not depend on `--known`, which the plan lacks, so the first failure stands alone.
+    recorded.failures.truncate(1);
     if uses_sockets.load(Relaxed) {
         let term = Term::new(Term::UNREACHABLE_STEPS, &[&["madsim's sockets"][..], &UNREACHABLE_STEPS].concat());
         recorded.evidence.set(Row::Gap(term), 1);

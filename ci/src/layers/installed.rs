@@ -33,7 +33,7 @@ const LAYERS: &[&str] = &[
 ];
 
 /// The modules without a layer: the crate root, and programs.
-const EXEMPT: &[&str] = &["lib", "description", "bin"];
+const EXEMPT: &[&str] = &["lib", "bin"];
 
 /// The structs of a run that all parts share.
 const SHARED: [&str; 2] = ["World", "Core"];

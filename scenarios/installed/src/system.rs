@@ -191,8 +191,6 @@ pub fn planner(system: &SystemFile, purpose: PlansFor) -> system::Planner<Instal
 
 /// Returns the rows that `list scenarios` or `list functions` prints for a system file, filtered by `pattern`. Returns
 /// `None` for the other lists, which do not depend on the file.
-///
-/// The error is a string because the released `External` trait requires that.
 pub fn list_entries(system: &SystemFile, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
     if list == "scenarios" {
         Some(Ok(scenarios::list_scenarios(system, pattern)))

@@ -73,6 +73,8 @@ pub struct Plan<S: System> {
     pub defects: Vec<String>,
     /// The defects to enable that exist only for Reenact's own tests.
     pub test_defects: Vec<String>,
+    /// The checkers that are off in this plan.
+    pub without_checks: Vec<String>,
     /// The plan's system-specific sections, such as its processes and its workload.
     pub setup: S::Setup,
     /// The settings that the plan overrides.
@@ -94,6 +96,7 @@ impl<S: System> Plan<S> {
             seed,
             defects: Vec::new(),
             test_defects: Vec::new(),
+            without_checks: Vec::new(),
             setup,
             knobs: Knobs::default(),
             trigger: Vec::new(),

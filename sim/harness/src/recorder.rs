@@ -221,8 +221,7 @@ impl<S: System> EventRecorder<S> {
         let checks: Checks<S> = if options.without_any_check {
             Checks::none(header).with_plan(plan)
         } else {
-            Checks::without(header, &[&options.without_checks[..], &plan.knobs.without_checks].concat())?
-                .with_plan(plan)
+            Checks::without(header, &[&options.without_checks[..], &plan.without_checks].concat())?.with_plan(plan)
         };
 
         let mut event_file = if options.events.is_some() { Some(Vec::new()) } else { None };

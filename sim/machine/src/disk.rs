@@ -22,7 +22,7 @@ pub type Timed = (u64, Operation);
 /// The seed of a power loss, and the way in which it chooses the pending changes that survive.
 #[derive(Clone, Copy)]
 pub(crate) enum Draw {
-    /// All files share one random stream.
+    /// All files share one random stream. That suits a storage library, whose disk has no unrelated files.
     Shared(Seed),
     /// Each file has its own random stream.
     PerFile(Seed),

@@ -40,7 +40,7 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     if !cluster.operations.is_empty() {
         config = config.with_process(OPERATOR);
     }
-    let has_all_checks = options.without_checks.is_empty() && !plan.knobs.disables_checks();
+    let has_all_checks = options.without_checks.is_empty() && plan.without_checks.is_empty();
     let mut outcome = crate::run::run(plan, options, &config, move |run: Run<Declared<F>>| {
         let (runner, workload, operator) = (Runner::new(&run), Arc::default(), Arc::default());
         runner::phases(Arc::new(Running { cluster, runner, workload, operator, has_all_checks }))

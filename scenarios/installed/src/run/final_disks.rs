@@ -20,7 +20,7 @@ pub enum FinalDisks {
     Dropped,
     /// In a new file in this directory, which the result names.
     InDirectory(PathBuf),
-    /// In the result itself, as the released interface promises.
+    /// In the result itself.
     InResult,
 }
 

@@ -72,7 +72,6 @@ fn ended(boot: &Boot, may_fail: bool) -> Option<Failure> {
     let last = boot.output.trim_end().lines().last().map(|line| format!("; it printed `{line}`")).unwrap_or_default();
     let crash = |check, detail: String| Some(Failure { class: Class::Crash, check, detail: detail + &last });
     match &boot.ended {
-        // The machine runs static programs, too.
         Ended::Exited(0) => None,
         Ended::Exited(_) | Ended::Killed(ABORT) if may_fail => None,
         Ended::Exited(status) => crash("exits", format!("the program ended with status {status}")),

@@ -179,8 +179,9 @@ impl AnyPlan {
             self.written = WrittenBytes::from_plan_text(text)?.map(Arc::new);
             needs = Needs::from_plan_text(text)?;
             // A migration changes how the plan prints, but is not an edit.
-            let stored = kernel::text_as_printed(text).unwrap_or_default();
-            let is_unedited = |test: &MeasuredTest| [self.hash_of(test), test.hash_with(&stored)].contains(&test.hash);
+            let printed = self.hashed_text();
+            let texts = [&kernel::earlier_hashed_texts(text, &printed)[..], &[printed]].concat();
+            let is_unedited = |test: &MeasuredTest| texts.iter().any(|text| test.hash_with(text) == test.hash);
             match MeasuredTest::from_plan_text(text)? {
                 Some(test) if is_unedited(&test) && self.plan_of(&test).is_some() => {
                     self.measured = Some(Arc::new(MeasuredTest { hash: self.hash_of(&test), ..test }));
@@ -227,9 +228,12 @@ impl AnyPlan {
     }
 
     fn hash_of(&self, test: &MeasuredTest) -> String {
+        test.hash_with(&self.hashed_text())
+    }
+
+    fn hashed_text(&self) -> String {
         // To remove a defect from a plan is to fix its bug, which is what the test is for.
-        let plan = Self { recorded: None, defects: Vec::new(), test_defects: Vec::new(), ..self.clone() };
-        test.hash_with(&plan.to_string())
+        Self { recorded: None, defects: Vec::new(), test_defects: Vec::new(), ..self.clone() }.to_string()
     }
 
     /// Guesses from the plan's source text whether `shrink` or a person produced it, in which case every step is there

@@ -202,8 +202,7 @@ impl<S: System> TypedOperations for PhantomData<S> {
 
     fn head_text(&self, plan: &AnyPlan) -> String {
         let plan = plan.typed::<S>();
-        let mut knobs = Knobs::default();
-        knobs.without_checks.clone_from(&plan.knobs.without_checks);
+        let knobs = Knobs::default();
         let text = Plan { knobs, trigger: Vec::new(), steps: Vec::new(), recorded: None, ..plan }.to_string();
         let setup_start = S::Setup::KEYS.iter().filter_map(|key| text.find(&format!("\n{key} = "))).min();
         match setup_start.filter(|_| !S::NEEDS_SYSTEM_FILE) {
@@ -234,7 +233,7 @@ impl<S: System> TypedOperations for PhantomData<S> {
 
     fn without_checks(&self, plan: AnyPlan, names: &[String]) -> AnyPlan {
         let mut typed = plan.typed::<S>();
-        typed.knobs.without_checks = Vec::from_iter(std::collections::BTreeSet::from_iter(names.iter().cloned()));
+        typed.without_checks = Vec::from_iter(std::collections::BTreeSet::from_iter(names.iter().cloned()));
         plan.with_body_of(AnyPlan::new(plan.system, typed))
     }
 

@@ -29,6 +29,7 @@ use crate::{
     scenario::GenerateOptions,
     text::counted,
     verdict::Class,
+    version::RELEASE,
 };
 
 /// The text below the options in `compare --help`: what the command measures, and its exit statuses.
@@ -99,6 +100,11 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
         Some(false) => exit::PASSED,
         None => exit::VOID,
     })
+}
+
+fn is_same_release(program: &Path) -> bool {
+    let output = std::process::Command::new(program).arg("--version").output();
+    output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).split_whitespace().last() == Some(RELEASE))
 }
 
 /// Counts the plans by whether they pass on the old and the new side of `compare`. The output uses this to explain why
@@ -237,6 +243,13 @@ impl ComparedSides {
         std::fs::metadata(old_program).map_err(not_found)?;
         let program = std::path::absolute(old_program).map_err(not_found)?;
         let (tested, scenarios) = TestedSystem::from_arguments(systems, names, &Paths::default())?;
+        if tested.system.needs_system_file && !is_same_release(&program) {
+            let remedy = "compare two system files instead";
+            let old_program = old_program.display();
+            return Err(Refused(format!(
+                "{old_program} is not Reenact {RELEASE}, so it may simulate differently; {remedy}"
+            )));
+        }
 
         let program: &'static Path = Box::leak(program.into_boxed_path());
         let old = Side { name: "the earlier build".to_owned(), program: Some(program), setup: None };

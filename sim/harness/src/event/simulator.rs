@@ -149,8 +149,7 @@ pub enum Exit {
 impl Exit {
     /// Returns whether an installed program exited by itself with status 0.
     ///
-    /// `Exited` has no numeric status, and cannot gain one without breaking the public API, so this relies on how
-    /// `ExitStatus` is printed.
+    /// Event files store `Exited` as the text that `ExitStatus` prints.
     pub(crate) fn has_status_zero(&self) -> bool {
         matches!(self, Self::Exited(status) if status.starts_with("exit status: 0"))
     }

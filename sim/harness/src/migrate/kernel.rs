@@ -28,9 +28,15 @@ pub(crate) fn why_seed_is_outdated(text: &str, recorded: &Recorded) -> Option<St
     })
 }
 
-/// Returns the part of a saved plan's `text` that the release that saved it printed for the plan itself.
-pub(crate) fn text_as_printed(text: &str) -> Option<String> {
-    let text = format!("\n{}", text.replace('\r', ""));
-    let (plan, _) = text[text.find("\nreenact = ")? + 1..].rsplit_once("\n[recorded]")?;
-    Some(plan.to_owned())
+/// Returns the texts over which an earlier release may have hashed the regression test in a saved plan's `text`.
+/// `printed` is today's text for that hash, which has no defects.
+pub(crate) fn earlier_hashed_texts(text: &str, printed: &str) -> [String; 2] {
+    let is_defect = |line: &&str| line.starts_with("defects = ") || line.starts_with("test-defects = ");
+    let lines = text.lines().skip_while(|line| !line.starts_with("reenact = ")).filter(|line| !is_defect(line));
+    let stored: String = lines.map(|line| format!("{line}\n")).collect();
+    let before_record = stored.rsplit_once("\n[recorded]").map_or("", |(plan, _)| plan);
+
+    // This form survives comments that the user has added.
+    let kernel = stored.lines().find(|line| line.starts_with("kernel = ")).unwrap_or_default();
+    [before_record.to_owned(), printed.replacen("\nscenario = ", &format!("\n{kernel}\nscenario = "), 1)]
 }

@@ -221,16 +221,9 @@ knob_types! {
 pub struct Knobs {
     /// The definition and value of each knob that is set, keyed by its row in the system's knob table.
     set: BTreeMap<usize, (&'static KnobSpec, KnobValue)>,
-    /// The plan's `without-checks` key. It is here because [`Plan`](super::Plan) cannot gain fields.
-    pub(crate) without_checks: Vec<String>,
 }
 
 impl Knobs {
-    /// Whether the plan disables any checker.
-    pub fn disables_checks(&self) -> bool {
-        !self.without_checks.is_empty()
-    }
-
     /// Returns the value that the plan sets for `knob`, or else its default.
     pub fn get<T: KnobType>(&self, knob: Knob<T>) -> T {
         let value = self.set.get(&knob.row).map_or(knob.spec().default, |(_, value)| *value);

@@ -77,12 +77,12 @@ impl<S: System> Plan<S> {
         }
 
         let scenario = required_value(fields, "scenario")?.word("scenario", &scenarios)?.to_owned();
-        let mut knobs = match fields.spot("knobs") {
+        let knobs = match fields.spot("knobs") {
             Some(spot) => Knobs::read(&spot.fields("the knobs")?, S::knobs(), S::Action::KNOBS)?,
             None => Knobs::default(),
         };
         let checkers: Vec<&str> = S::checks().iter().map(|check| check.name).collect();
-        knobs.without_checks = read_names(fields, "without-checks", "checker", &checkers)?;
+        let without_checks = read_names(fields, "without-checks", "checker", &checkers)?;
         let history = fields.spot("history").map(|spot| spot.word("history", &vocabulary.histories)).transpose()?;
 
         Ok(Self {
@@ -91,6 +91,7 @@ impl<S: System> Plan<S> {
             seed: read_seed(&required_value(fields, "seed")?)?,
             defects: read_names(fields, "defects", "defect", &vocabulary.defects)?,
             test_defects: read_names(fields, "test-defects", "test defect", &vocabulary.test_defects)?,
+            without_checks,
             setup,
             knobs,
             trigger: read_triggers::<S>(fields)?,

@@ -22,11 +22,9 @@ impl<S: System> fmt::Display for Plan<S> {
             write_key(&mut out, "history", |out| quote(history, out));
         }
         write_key(&mut out, "seed", |out| quote(&self.seed.to_string(), out));
-        for (key, names) in [
-            ("defects", &self.defects),
-            ("test-defects", &self.test_defects),
-            ("without-checks", &self.knobs.without_checks),
-        ] {
+        for (key, names) in
+            [("defects", &self.defects), ("test-defects", &self.test_defects), ("without-checks", &self.without_checks)]
+        {
             if !names.is_empty() {
                 write_key(&mut out, key, |out| write_list(names, out, |name, out| quote(name, out)));
             }

@@ -141,9 +141,11 @@ impl RegressionPlan {
         needs.narrow(&other);
     }
 
-    /// Returns an indented line for each difference between the saved plan and the one that runs.
+    /// Returns an indented line for each difference between the saved plan and the one that runs, and for the reason
+    /// why its recorded failure may need another seed.
     pub fn difference_lines(&self) -> String {
-        self.differences.iter().map(|difference| format!("  {}\n", inline(difference))).collect()
+        let outdated = self.outdated_seed.iter().filter(|_| self.failure.is_some());
+        self.differences.iter().chain(outdated).map(|difference| format!("  {}\n", inline(difference))).collect()
     }
 
     /// Returns a copy of the plan with another seed.

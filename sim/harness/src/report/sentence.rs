@@ -26,8 +26,7 @@ impl fmt::Display for Sentence {
 }
 
 impl AnySystem {
-    /// Summarizes the result of a run: the property that was expected, and what happened instead. This is the
-    /// type-erased form of [`sentence`].
+    /// Summarizes the result of a run: the property that was expected, and what happened instead.
     pub(crate) fn sentence(&self, result: &Outcome) -> String {
         self.sentence_parts(result).to_string()
     }
@@ -44,8 +43,7 @@ impl AnySystem {
         sentence
     }
 
-    /// Summarizes a failure from its checker, fingerprint and detail, and its time if that is known. This is the
-    /// type-erased form of [`sentence_of`].
+    /// Summarizes a failure from its checker, fingerprint and detail, and its time if that is known.
     pub(crate) fn sentence_of(&self, [check, fingerprint, detail]: [&str; 3], at: Option<Nanos>) -> String {
         let property = self.checker(check).map(|checker| checker.property);
         Sentence::new(property, check, fingerprint, detail, at).to_string()

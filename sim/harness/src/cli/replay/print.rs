@@ -52,9 +52,6 @@ impl ReplayedRun<'_> {
         let Self { plan, regression, .. } = *self;
         let verdict = &done.result.verdict;
         let mut text = blame::lines(done.blame.as_ref()) + &regression.difference_lines() + &self.change_lines();
-        if !regression.is_reproduced_by(verdict) {
-            text.push_str(&self.outdated_seed_line());
-        }
         text.push_str(&format!("  {:<12} {}, seed {}\n", "scenario:", plan.scenario, plan.seed));
         text.push_str(&match verdict.class {
             Class::Pass => format!("  {:<12} event {}, trace {:016x}\n", "at:", verdict.step, verdict.trace),
@@ -89,12 +86,6 @@ impl ReplayedRun<'_> {
             text.push_str("  this is a known failure, so it does not fail the command\n");
         }
         output::print(&(text + &regression.caveats(&done.result)));
-    }
-
-    /// Returns the line that says why a saved failure may need another seed, or an empty text.
-    pub fn outdated_seed_line(&self) -> String {
-        let reason = self.regression.outdated_seed.as_ref().filter(|_| self.regression.failure.is_some());
-        reason.map(|reason| format!("  {reason}\n")).unwrap_or_default()
     }
 
     /// Returns the report lines about what changed since the plan was saved: the outcome, outdated parts of the plan's

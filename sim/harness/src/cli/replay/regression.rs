@@ -117,7 +117,7 @@ pub fn report(
         } else {
             format!("{file}:")
         };
-        output::print(&format!("{title}\n{}", replayed.regression.difference_lines() + &replayed.outdated_seed_line()));
+        output::print(&format!("{title}\n{}", replayed.regression.difference_lines()));
     }
     // A failure at another event can have the plan's own seed.
     let is_seed_taken = runs.first_failure().is_some_and(|done| done.number == replayed.plan.seed);
@@ -137,7 +137,7 @@ pub fn report(
     entry["too_weak"] = json!(is_weak);
     let is_void = assessment.status == exit::VOID && trial.conclusion() == Conclusion::RuledOut;
     entry["outcome"] = json!(if is_void { Conclusion::ProvesNothing } else { trial.conclusion() });
-    entry["notes"] = json!(Vec::from_iter(notes.lines()));
+    entry["notes"] = json!(Vec::from_iter(test.regression.outdated_seed.as_deref().into_iter().chain(notes.lines())));
     if let Some(done) = runs.first_failure() {
         let plan = test.regression.with_seed(done.number);
         match save::save_failure(Path::new(OUT_DIRECTORY), &plan, done, &version::build_id()) {
