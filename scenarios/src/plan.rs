@@ -20,7 +20,7 @@ pub use self::{
 };
 pub use crate::sim_env::{
     CrashKeep,
-    runner::{Action as General, DiskFault, FilterAction, Release},
+    runner::{Action as General, DiskFault, FilterAction, Release, STALL},
 };
 
 /// A plan of the store.

@@ -21,6 +21,7 @@ const LAYERS: &[&str] = &[
     "run/world",
     "run/parts",
     "run/core",
+    "migrate/tests",
     "migrate/fingerprints",
     "migrate/test_output",
     "check",
@@ -268,7 +269,6 @@ mod tests {
                 "// crate::run::a\nconst A: &str = \"crate::run\";\npub(crate) fn a() { crate::spec::b::<u8>() }",
             ),
             ("lib.rs", "pub use crate::commands::main;"),
-            ("description.rs", "pub use crate::system::A;"),
             ("bin/installed.rs", "use crate::a;"),
         ] {
             assert_eq!(problems(path, text), [], "{path}");

@@ -11,3 +11,5 @@ pub mod fingerprints;
 pub mod plan;
 pub mod system_file;
 pub mod test_output;
+#[cfg(test)]
+mod tests;

@@ -194,8 +194,8 @@ pub struct Layout {
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Settings {
-    /// The seed of the run. [`Kernel::configure`] derives the seeds of all sources from it, and then replaces it with that
-    /// of the thread order.
+    /// The seed of the run. [`Kernel::configure`] derives the seeds of all sources from it, and then replaces it with
+    /// that of the thread order.
     pub seed: u64,
     /// On average, one in this many calls preempts the running thread. Zero turns this random preemption off.
     pub preempt: u64,

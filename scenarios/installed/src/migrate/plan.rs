@@ -35,35 +35,3 @@ pub fn migrate(plan: &mut DeTable<'_>) {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use harness::{Plan, plan::Vocabulary};
-
-    use crate::spec::Installed;
-
-    fn printed(rest: &str) -> String {
-        let text = format!("reenact = 1\nscenario = 'faults'\nseed = '1'\nsystem = \"node.db.command = 'x'\"\n{rest}");
-        Plan::<Installed>::parse(&text, &Vocabulary::of::<Installed>()).expect("the plan is valid").to_string()
-    }
-
-    #[test]
-    fn the_kernel_key_and_its_knobs_are_dropped() {
-        let stored = "kernel = 1\nknobs = { name-server = false, epoll-wakes = true, count-jumps = true }";
-        assert_eq!(printed(stored), printed("knobs = { count-jumps = true }"));
-        assert!(!printed(stored).contains("kernel"));
-    }
-
-    #[test]
-    fn a_count_step_becomes_a_mark() {
-        let count = "steps = [{ at = '1s', do = 'count', in = 'start', subject = 'a', way = 'kill', pair = true }]";
-        assert_eq!(printed(count), printed("steps = [{ at = '1s', do = 'mark' }]"));
-    }
-
-    #[test]
-    fn a_clean_restart_is_a_restart() {
-        let [alias, name] =
-            ["clean-restart", "restart"].map(|step| format!("steps = [{{ at = '1s', do = '{step}', node = 'db' }}]"));
-        assert_eq!(printed(&alias), printed(&name));
-    }
-}

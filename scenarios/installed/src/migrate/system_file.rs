@@ -57,33 +57,3 @@ pub fn edits(file: &Fields<'_, '_>) -> Vec<(Range<usize>, String)> {
     }
     edits
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::spec::SystemFile;
-
-    /// A system file that uses each old name, and has an environment variable with the same name as one.
-    const OLD: &str = "[node.db]\ncommand = 'x'\nholds = 'part'\nenv = { holds = 'a' }\n\
-                       [invariant.a]\ncommand = 'x'\nholds = 'never-falls'\n[run]\n\
-                       without = [\"holds\", \"pairs\", \"flapping\"]\n";
-    const CURRENT: &str = "[node.db]\ncommand = 'x'\nstores = 'part'\nenv = { holds = 'a' }\n\
-                           [invariant.a]\ncommand = 'x'\nproperty = 'never-falls'\n[run]\n\
-                           without = [\"thread-holds\", \"overlapping-work\", \"flapping\"]\n";
-
-    #[test]
-    fn old_names_are_rewritten() {
-        for text in [OLD, CURRENT] {
-            let system = SystemFile::parse(text, ".").expect("the file is valid");
-            assert_eq!((system.text.as_str(), system.disabled_search_parts.len()), (CURRENT, 2));
-        }
-    }
-
-    #[test]
-    fn a_table_with_both_names_is_refused() {
-        for line in ["stores = 'part'", "property = 'never-falls'"] {
-            let both = format!("{line}\nholds = {}", line.rsplit(' ').next().expect("it has a value"));
-            let error = SystemFile::parse(&CURRENT.replace(line, &both), ".").expect_err("it has both names");
-            assert!(error.problem.to_string().contains("is an alias of"), "{error}");
-        }
-    }
-}

@@ -201,7 +201,7 @@ fn a_system_file_can_name_a_compose_file() {
     expect(
         folder.run(&["plan", "system.toml", "--seed", "1"]),
         0,
-        &["holds = \"part\"", "path = \"deploy/a\"", "time = \"2s\""].map(Prints),
+        &["stores = \"part\"", "path = \"deploy/a\"", "time = \"2s\""].map(Prints),
     );
     folder.write("system.toml", "compose = 'deploy/compose.yml'\n[run]\ntim = '2s'\n");
     expect(folder.run(&["plan", "system.toml", "--seed", "1"]), 2, &[Prints("system.toml:3:"), Prints("`tim`")]);

@@ -5,8 +5,7 @@ use sorted_vector_map::SortedVectorMap;
 
 use crate::{
     event::{Body, Event, NodeId, SimulatorEvent},
-    plan::{Action, Cluster, DiskFault, FilterAction, General, Nanos, Plan, Sides, knobs},
-    sim_env::runner,
+    plan::{Action, Cluster, DiskFault, FilterAction, General, Nanos, Plan, STALL, Sides, knobs},
 };
 
 /// The longest pause between two attempts to connect, and the time for the attempt.
@@ -186,7 +185,7 @@ fn delay_ns(action: &Action) -> u64 {
     match action {
         Action::General(General::SlowLink { delay, .. }) => delay.0,
         Action::General(General::DiskFault { kind: DiskFault::Stall, delay, .. }) => delay.unwrap_or(Nanos::secs(1)).0,
-        Action::Filter { action: FilterAction::Delay, delay, .. } => delay.unwrap_or(runner::STALL).0,
+        Action::Filter { action: FilterAction::Delay, delay, .. } => delay.unwrap_or(STALL).0,
         Action::General(General::Failpoint { action, .. }) => {
             action.as_str().split('(').skip(1).map(argument_ns).max().unwrap_or(0)
         }

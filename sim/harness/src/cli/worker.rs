@@ -15,7 +15,7 @@ pub struct Args {
     tests: Option<String>,
     /// The process that started this worker
     #[arg(long, value_name = "PID")]
-    parent: u32,
+    parent: Option<u32>,
     /// A program to execute instead of serving jobs, with its arguments
     #[arg(last = true)]
     program: Vec<OsString>,
@@ -23,11 +23,12 @@ pub struct Args {
 
 /// Serves jobs, or executes the program that the arguments name; see [`worker::dependent_command`].
 pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let parent = args.parent.unwrap_or_else(std::os::unix::process::parent_id);
     if let [program, arguments @ ..] = &args.program[..] {
-        return worker::exec_with_parent_death_signal(args.parent, program, arguments);
+        return worker::exec_with_parent_death_signal(parent, program, arguments);
     }
     if args.leak_entropy {
         systems.iter().for_each(|system| system.typed.leak_entropy());
     }
-    worker::serve(systems, args.tests.as_deref(), args.parent)
+    worker::serve(systems, args.tests.as_deref(), parent)
 }

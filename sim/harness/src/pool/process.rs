@@ -131,7 +131,11 @@ fn worker_command(pool: &Pool) -> std::io::Result<Command> {
         }
         None => invocation::own_command(),
     };
-    command.args(["worker", &format!("--tests={}", pool.system.name), &worker::exit_with_parent_option()]);
+    command.args(["worker", &format!("--tests={}", pool.system.name)]);
+    // Another build may be a script, whose worker has that script as its parent.
+    if pool.other_executable.is_none() {
+        command.arg(worker::exit_with_parent_option());
+    }
     if let Some((name, value)) = pool.extra_env {
         command.env(name, value);
     }
