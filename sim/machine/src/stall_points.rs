@@ -112,11 +112,12 @@ impl StallPointFinder {
                 continue;
             }
 
-            let mut mapping = Mapping::default();
-            mapping.addresses = [start, end];
-            mapping.offset = code.offset as usize;
-            mapping.point_range = [points.start, points.end];
-            mapping.pause_range = [pauses.start, pauses.end];
+            let mapping = Mapping {
+                addresses: [start, end],
+                offset: code.offset as usize,
+                point_range: [points.start, points.end],
+                pause_range: [pauses.start, pauses.end],
+            };
             response.entries[response.count] = mapping;
             response.count += 1;
             if let Some(state) = &file.python_state {

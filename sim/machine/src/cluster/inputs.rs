@@ -100,10 +100,12 @@ impl Cluster {
             let records_inputs = self.memory.lookups().began_ns != 0;
             if records_inputs {
                 let path = format!("/etc/{name}");
-                let mut lookup = Lookup::default();
-                lookup.host = host;
-                lookup.parts = Lookup::SHOWN;
-                lookup.mode = fs::symlink_metadata(&path).map_or(0, |file| file.mode());
+                let lookup = Lookup {
+                    host,
+                    parts: Lookup::SHOWN,
+                    mode: fs::symlink_metadata(&path).map_or(0, |file| file.mode()),
+                    ..Lookup::default()
+                };
                 self.memory.lookups().add(lookup, path.as_bytes());
             }
         }

@@ -83,9 +83,11 @@ impl NativeTest {
         shell.mentioned_paths = environment::absolute_paths_in(
             variables.iter().map(|(_, value)| value.as_str()).chain([&*test.command_line]),
         );
-        let mut sandbox = Confined::default();
-        sandbox.scratch = shell.writable_directories().into_iter().collect();
-        sandbox.time_max = Some(time_max);
+        let sandbox = Confined {
+            scratch: shell.writable_directories().into_iter().collect(),
+            time_max: Some(time_max),
+            ..Confined::default()
+        };
 
         Ok(Self { test, commands, sandbox, project, added_variables: variables.split_off(inherited_count) })
     }

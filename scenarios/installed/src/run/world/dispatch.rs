@@ -44,8 +44,7 @@ const STDERR: usize = 1;
 /// except writes.
 pub fn subscribe(core: &mut Core<'_>) {
     let now_ns = core.cluster.now_ns();
-    let mut watched = Watched::default();
-    watched.output = core.watches_all_output;
+    let mut watched = Watched { output: core.watches_all_output, ..Watched::default() };
     if core.phase() == Phase::Work {
         core.recorder.for_each_awaited_fact(now_ns, |fact| match fact {
             "log" => watched.output = true,

@@ -43,8 +43,7 @@ fn create() -> io::Result<()> {
 
 fn syncs_name_each_file(stage: &mut Stage, [host, _]: [HostId; 2]) {
     stage.run(host, "files-create");
-    let mut watched = Watched::default();
-    watched.files = true;
+    let watched = Watched { files: true, ..Watched::default() };
     stage.cluster.watch(watched, 2);
     stage.start(host, "files-exchange");
     let mut changes = Vec::new();

@@ -91,12 +91,14 @@ impl<'a> RootBuilder<'a> {
         let mut installed = Vec::new();
         for (image, top) in images.iter().zip(["", UPGRADED_ROOT_DIR]) {
             let user = User::look_up(container, image)?;
-            let mut root = Root::default();
-            root.top = top.to_owned();
-            root.name = container.hostname.clone().unwrap_or_else(|| name.to_owned());
-            root.owner = user.owner;
-            root.groups = user.groups.clone();
-            root.is_stdin_open = container.is_stdin_open;
+            let mut root = Root {
+                top: top.to_owned(),
+                name: container.hostname.clone().unwrap_or_else(|| name.to_owned()),
+                owner: user.owner,
+                groups: user.groups.clone(),
+                is_stdin_open: container.is_stdin_open,
+                ..Root::default()
+            };
 
             self.populate_root(container, image, &user, &mut disk, &mut root)?;
             installed.push(InstalledImage::new(container, image, root, &user));
