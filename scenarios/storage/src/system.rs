@@ -209,7 +209,9 @@ fn add_faults(plan: &mut Plan<Tested>) {
     for step in std::mem::take(&mut plan.steps) {
         if std::mem::take(&mut starts) && stream.ratio(1, 2) {
             let kind = *stream.pick(FaultKind::ALL).expect("the list is not empty");
-            let action = Action::DiskFault { kind, skip: stream.below(60), count: stream.range(1..=3) };
+            // Libraries often ignore a failed `fallocate`, so a full disk must last for the writes after it too.
+            let count_max = if kind == FaultKind::NoSpace { 8 } else { 3 };
+            let action = Action::DiskFault { kind, skip: stream.below(60), count: stream.range(1..=count_max) };
             steps.push(Step { when: step.when.clone(), action });
         }
         starts = matches!(step.action, Action::PowerLoss { .. });

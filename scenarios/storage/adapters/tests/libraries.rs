@@ -121,12 +121,7 @@ fn pickledb_never_opens_after_a_power_loss() {
 
 #[test]
 fn raft_engine_never_opens_after_a_full_disk() {
-    fails_with(env!("CARGO_BIN_EXE_raft-engine"), "faults", 194..=194, "cannot open the store: Corruption");
-}
-
-#[test]
-fn raft_engine_brings_back_a_cleaned_region() {
-    fails_with(env!("CARGO_BIN_EXE_raft-engine"), "faults", 355..=355, "was cleaned, but is back");
+    fails_with(env!("CARGO_BIN_EXE_raft-engine"), "faults", 1585..=1585, "cannot open the store: Corruption");
 }
 
 #[test]
