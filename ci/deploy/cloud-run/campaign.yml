@@ -5,7 +5,7 @@
 # that fails, but a failure of `reenact` is a result, so `maxRetries` is 0. The memory of a task is its
 # only disk, so the corpus needs a volume. NFS supports everything that a corpus needs.
 #
-# When all tasks have ended, join their directories with `reenact corpus merge --all-shards /corpus/*`. Its exit status
+# When all tasks have ended, join their directories with `reenact corpus merge /corpus/*`. Its exit status
 # is that of the whole campaign.
 apiVersion: run.googleapis.com/v1
 kind: Job

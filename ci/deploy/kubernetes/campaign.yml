@@ -10,7 +10,7 @@
 # For a compose file, also put the output of `docker save` into the image, and name it in REENACT_IMAGES.
 #
 # Each pod has its own folder on the volume. When all pods have ended, join the folders with
-# `reenact corpus merge --all-shards`. Its exit status is that of the whole campaign.
+# `reenact corpus merge`. Its exit status is that of the whole campaign.
 #
 # Kubernetes does not tell a pod how many pods there are, so REENACT_SHARDS must equal `completions`.
 # `--jobs` must equal the CPUs that the pod requests, because Reenact would count those of the whole

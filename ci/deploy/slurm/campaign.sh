@@ -11,7 +11,7 @@
 # If Slurm starts a task again, the task continues where it was. To run one task again yourself, call
 # `sbatch --array=3 campaign.sh`. Slurm's variables describe only that submission, so SHARDS must equal
 # the size of the whole array: `SHARDS=2 sbatch --array=0-1 campaign.sh`. When all tasks have ended, join their
-# directories with `reenact corpus merge --all-shards corpus/*`. Its exit status is that of the whole campaign.
+# directories with `reenact corpus merge corpus/*`. Its exit status is that of the whole campaign.
 set -euo pipefail
 SHARDS=${SHARDS:-8}
 reenact=${REENACT:-target/sim/reenact}

@@ -111,7 +111,7 @@ fn a_second_merge_changes_nothing() {
 }
 
 #[test]
-fn a_merge_names_its_missing_shards_and_fails_for_them_only_on_request() {
+fn a_merge_that_lacks_a_shard_proves_nothing() {
     let script = Script::new("");
     for shard in 1..=3 {
         script.output(&format!("fuzz s --seeds 1..3 --shard {shard}/3 --corpus {shard} --jobs 1"), 0);
@@ -120,19 +120,19 @@ fn a_merge_names_its_missing_shards_and_fails_for_them_only_on_request() {
         let list: Value = script.output("corpus list --corpus all --json", 0).parse().expect("one JSON object");
         list["missing_shards"].to_string()
     };
-    assert_contains(&script.output("corpus merge 1 3 --corpus all", 0), &["missing shards: 2/3\n"]);
+    assert_contains(&script.output("corpus merge 1 3 --corpus all", 3), &["missing shards: 2/3\n"]);
     assert_eq!(missing(), r#"["2/3"]"#);
-    script.output("corpus merge 1 3 --corpus all --all-shards", 3);
+    script.output("corpus merge 1 3 --corpus all --partial", 0);
     assert!(!script.output("corpus merge 2 --corpus all --all-shards", 0).contains("missing"));
     assert_eq!(missing(), "[]");
 
     // The seeds of another campaign do not count, and a violation takes precedence.
     script.write("s", "met");
     script.output("fuzz s --seeds 1..3 --shard 2/3 --corpus other", 0);
-    script.output("corpus merge 1 other 3 --corpus mixed --all-shards", 3);
+    script.output("corpus merge 1 other 3 --corpus mixed", 3);
     script.write("s", "loses");
     script.output("fuzz s --seeds 1..3 --shard 2/3 --corpus failed --no-shrink", 1);
-    script.output("corpus merge failed --corpus alone --all-shards", 1);
+    script.output("corpus merge failed --corpus alone", 1);
 }
 
 /// Runs a campaign with a violation, and returns the folders of its failures.
@@ -261,8 +261,9 @@ fn a_seed_that_two_corpora_have_counts_once() {
         let args = ["fuzz", "--plan", "passes.toml", "--seeds", "1..10", "--shard", shard, "--corpus", corpus];
         output(folder.path(), &args, 0);
     }
-    let merge =
-        |from: &[&str], into| output(folder.path(), &[&["corpus", "merge"], from, &["--corpus", into]].concat(), 0);
+    let merge = |from: &[&str], into| {
+        output(folder.path(), &[&["corpus", "merge", "--partial"], from, &["--corpus", into]].concat(), 0)
+    };
     let seeds_of = |corpus| {
         let text = output(folder.path(), &["corpus", "list", "--corpus", corpus, "--json"], 0);
         serde_json::from_str::<Value>(&text).expect("one JSON object")["campaign"]["seeds"].clone()

@@ -41,9 +41,9 @@ use crate::{
 
 /// The text at the end of `corpus merge --help`, which explains the exit status.
 const EXIT_STATUS_HELP: &str = "\
-The exit status is that of `fuzz` for the merged campaign. A source of another build adds no seeds, and counts with
-its own status. The status is 2 if a failure cannot be copied. Missing shards are named, but they affect the status
-only with --all-shards.";
+The exit status is that of `fuzz` for the merged campaign. If no run failed, it is 3 if a shard has no finished seed,
+unless you pass --partial. A source of another build adds no seeds, and counts with its own status and its own missing
+shards. The status is 2 if a failure cannot be copied.";
 
 /// Arguments of `corpus merge`.
 #[derive(clap::Args)]
@@ -54,8 +54,11 @@ pub struct Args {
     from: Vec<PathBuf>,
     #[command(flatten)]
     corpus: CorpusArg,
-    /// Exits with 3 instead of 0 if a shard of the campaign has no finished seed
+    /// Accepts shards without a finished seed
     #[arg(long)]
+    partial: bool,
+    /// Requires a finished seed from every shard, which is the default
+    #[arg(long, conflicts_with = "partial")]
     all_shards: bool,
 }
 
@@ -140,8 +143,8 @@ fn report_status(corpus: &Corpus, other_violations: u64, args: &Args) -> anyhow:
 
     let missing = missing_shards::find(corpus)?;
     output::print(&missing_shards::line(&missing));
-    if args.all_shards && !missing.is_empty() {
-        output::print("--all-shards needs seeds from every shard; run the missing ones, and merge again\n");
+    if !args.partial && !missing.is_empty() {
+        output::print("the merge proves nothing without these shards; run them and merge again, or pass --partial\n");
         return Ok(Assessment::worse_status(assessment.status, exit::VOID));
     }
     Ok(assessment.status)
