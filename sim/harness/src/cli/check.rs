@@ -24,7 +24,7 @@ use std::{
 use crate::{any::AnySystem, cli::input, error::Refused, exit};
 
 /// Exit statuses from the least to the most important. With several files, `check` returns the most important one.
-const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::NOTHING, exit::VIOLATION, exit::VOID, exit::USAGE];
+const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::NOTHING, exit::VOID, exit::VIOLATION, exit::USAGE];
 
 /// The text below the options in `check --help`, which lists the exit statuses.
 const AFTER_HELP: &str = "\
@@ -34,7 +34,7 @@ Exit status:
   2    usage error, or a file that cannot be read
   3    --max-states was reached before a history was decided, or Reenact itself failed
   4    a file has nothing to check
-If files have different results, the status is the first of 2, 3, 1, 4 and 0 that applies.";
+If files have different results, the status is the first of 2, 1, 3, 4 and 0 that applies.";
 
 /// Arguments of `check`.
 #[derive(clap::Args)]
