@@ -45,7 +45,8 @@ const DEFAULT_SEED_COUNT: u64 = 20;
 /// The text that `coverage --help` prints below the options.
 const AFTER_HELP: &str = "\
 Exit status:
-  0    the report was written, even if runs failed
+  0    the report was written, and no run had a failure that is not known
+  1    the report was written, and a run failed
   2    usage error
   3    there is no report: no run has a verdict, or the nodes run no compiled program with names
   130  interrupted; the report has the runs so far";
@@ -100,7 +101,9 @@ impl Args {
         let scenarios = self.selected_scenarios(&system)?;
 
         interrupt::listen()?;
-        let report = match self.run_plans(&system, &scenarios).into_report(&self.library) {
+        let totals = self.run_plans(&system, &scenarios);
+        let status = if totals.has_new_failure { exit::VIOLATION } else { exit::PASSED };
+        let report = match totals.into_report(&self.library) {
             Err(_) if interrupt::happened() => return Ok(exit::INTERRUPTED),
             report => report?,
         };
@@ -119,7 +122,7 @@ impl Args {
             output::print(&format!("Page: {}\n", page_path.display()));
             output::print(&if lcov.is_empty() { String::new() } else { format!("LCOV: {}\n", lcov_path.display()) });
         }
-        Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
+        Ok(if interrupt::happened() { exit::INTERRUPTED } else { status })
     }
 
     /// Returns the scenarios (plan generators, such as `faults`) that the command line names, or all of the system's

@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use functions::{Owner, Role};
-use harness::{Plan, RunOptions, pool::auxiliary_runs, run::RUN_TIMEOUT};
+use harness::{
+    Plan, RunOptions, pool::auxiliary_runs, recorder::ViolationRecord, run::RUN_TIMEOUT, system::may_accept,
+};
 use machine::cluster::{CodeFile, Entry};
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +69,8 @@ pub struct RunCoverage {
     pub left_out: BTreeSet<String>,
     /// Whether a checker reported a violation, which ended the run early.
     pub has_failed: bool,
+    /// Whether no entry of `known` matches the failure.
+    pub has_new_failure: bool,
     /// The message of the error that left the run without a verdict, if any.
     pub problem: Option<String>,
     /// Whether the programs seem to refuse root, so that the run should be repeated as an ordinary user.
@@ -162,8 +166,10 @@ pub fn run_coverage_inside(plan: &Plan<Installed>, job: &Job) -> RunCoverage {
     };
 
     let has_failed = world.recorder().has_violation();
+    let is_new = |record: ViolationRecord| !may_accept(&plan.setup.known, &record.violation.fingerprint());
+    let has_new_failure = has_failed && world.recorder().recorded().violation.is_some_and(is_new);
     let has_started = world.phase() >= Phase::Work;
-    let mut coverage = RunCoverage { has_failed, has_started, ..RunCoverage::default() };
+    let mut coverage = RunCoverage { has_failed, has_new_failure, has_started, ..RunCoverage::default() };
     if let Err(Stop::Failed(failure)) = played {
         let failure = users::flag_root_refusal(&world, failure);
         coverage.needs_user = failure.check == users::NEEDS_USER;

@@ -146,6 +146,20 @@ fn coverage_names_the_functions_that_no_run_has_reached() {
 }
 
 #[test]
+fn coverage_fails_with_a_run_unless_its_failure_is_known() {
+    let system = "[node.db]\ncommand = '/here/node'\nready = 'true'\n[run]\ntime = '5s'\nfaults = []\n";
+    let folder = Folder::new(system);
+    folder.write("node.c", "int sleep(int); int main(void) { sleep(3); return 7; }");
+    compile(&folder, "cc", &["-g", "-o", "node", "node.c"]);
+    let coverage = || folder.run(&["coverage", "system.toml", "--seeds", "1", "--out", "target/c"]);
+    expect(coverage(), 1, &[Prints("1 failed and ended early")]);
+    assert!(folder.path("target/c/index.html").exists());
+
+    folder.write("system.toml", &format!("{system}known = ['silent exit, status seven']\n"));
+    expect(coverage(), 0, &[Prints("1 failed and ended early")]);
+}
+
+#[test]
 fn coverage_keeps_functions_of_one_name_apart() {
     let folder = Folder::new("[node.db]\ncommand = '/here/node'\nready = 'true'\n[run]\ntime = '1s'\nfaults = []\n");
     folder.write("a.c", "int pause(void); static void flush(void) {} int main(void) { flush(); return pause(); }");

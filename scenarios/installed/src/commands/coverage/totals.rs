@@ -36,6 +36,7 @@ pub struct Totals {
     runs: u64,
     /// The names of the runs that ended early with a failure, such as `faults seed 3`.
     failed_runs: Vec<String>,
+    pub has_new_failure: bool,
     /// The name of each run that produced no verdict, and the reason.
     inconclusive_runs: Vec<(String, String)>,
 }
@@ -179,6 +180,7 @@ impl Totals {
         }
 
         self.uncovered_paths.extend(covered.left_out);
+        self.has_new_failure |= covered.has_new_failure;
         if covered.has_failed {
             self.failed_runs.push(run_name.to_owned());
         }
