@@ -59,7 +59,7 @@ const FIXED_CAVEAT: &str =
 const AFTER_HELP: &str = "\
 The new build has the present files and images, or what --system and --path name. A shrunk plan records how often the
 old build fails. Otherwise, that rate is measured on --old, or on the images, system file and releases that the plan
-pins, and is added to the plan unless you pass --no-update.
+pins. --update adds it to the plan.
 
 Unless its runs are cheap, the command stops when the answer is clear. Cheap runs of a rare failure get more seeds. With
 --runs, the new build always runs that many, to find a bug that became rarer.
@@ -92,8 +92,11 @@ pub struct Args {
     /// Directory for the plan and the report if the new build fails
     #[arg(long, value_name = "DIR", default_value = "target/reenact/confirm")]
     out: PathBuf,
-    /// Does not add the measured failure rate to the plan's file
+    /// Adds the measured failure rate to the plan's file
     #[arg(long)]
+    update: bool,
+    /// Leaves the plan's file unchanged, which is the default
+    #[arg(long, conflicts_with = "update")]
     no_update: bool,
     /// Prints one JSON object
     #[arg(long)]
@@ -139,7 +142,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
             args.old.is_none() && (old.is_some() || is_rebuilt || !plan.changed_files().is_empty());
         if let Some(old) = old.as_ref().filter(|_| plan.measured.is_none() && !explanation::skips_experiments()) {
             plan.measured = old.measure(&plan, args.runs)?.map(Into::into);
-            if let Some(test) = plan.measured.as_deref().filter(|_| !args.no_update) {
+            if let Some(test) = plan.measured.as_deref().filter(|_| args.update) {
                 record_test(&plan, test, file)?;
             }
             is_rate_usable = true;
