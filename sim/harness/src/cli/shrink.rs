@@ -36,9 +36,9 @@ use crate::{
 /// The text below the options in `shrink --help`, which lists the exit statuses.
 const AFTER_HELP: &str = "\
 Exit status:
-  0    the smallest plan that was found is written, or the plan passes
+  0    the smallest plan that was found is written
   2    usage error, a plan that cannot be read, or a result that cannot be written
-  3    the plan does not fail in the same way twice, or does not fail because of the system
+  3    the plan passes, does not fail twice in the same way or because of the system, or --budget ends its first run
   130  interrupted; the smallest plan so far is written";
 
 /// The minimum time for running the variations of a shrunk plan that its HTML report shows. These runs get half of the
@@ -96,7 +96,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if first.verdict.check == INTERRUPTED_CHECK {
         save::write_atomically(&out, &plan.to_string()).map_err(input::save_error)?;
         output::print("the time ran out after 0 attempts, and no step was removed; --budget gives more time\n");
-        return Ok(exit::PASSED);
+        return Ok(exit::VOID);
     }
 
     // Reserve time to verify the result in a fresh process. Verifying takes at most as long as the runs so far. So
@@ -104,7 +104,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     shrinker.deadline -= (began.elapsed() * 5 / 4).min(deadline.saturating_duration_since(Instant::now()) / 2);
     if !first.verdict.class.is_violation() {
         output::print(&format!("{}: {file}\n{}", first.verdict.class, why_not_shrinkable(plan.system, &first)));
-        return Ok(if first.verdict.class == Class::Pass { exit::PASSED } else { exit::VOID });
+        return Ok(exit::VOID);
     }
 
     let save = |best: &ShrunkPlan| save::write_atomically(&out, &best.file_text()).map_err(input::save_error);
