@@ -32,7 +32,7 @@ def measure(programs: Path, out: Path, mib: int) -> None:
         lines = {
             "run system.toml faults --seed 1": status,
             f"report {saved} -o ../page.html": 0,
-            f"replay {saved}": 0,
+            f"replay {saved}": status,
         }
         for line, expected in lines.items():
             run = project.run(f"{line} --jobs 1 --run-timeout 20m", expected)

@@ -73,7 +73,7 @@ for user in 0 1000; do
     expect 0 "the baseline replaced the directories" grep baseline-got-here /output
     expect 0 "a build replaces a directory" reenact test --seeds "$seeds" -- ./go test
     expect 1 "a broken test fails" reenact run broken.toml --seed 1
-    expect 0 "its failure replays" reenact replay target/reenact/faults-1.toml
+    expect 0 "its failure replays" reenact replay --as-recorded target/reenact/faults-1.toml
     expect 0 "no real file changes" cat out/old node_modules/out/old ../cache/out/old
     expect 1 "no layers remain" sh -c 'ls /tmp /var/tmp target/reenact | grep reenact-layers'
 done

@@ -199,9 +199,9 @@ fn assert_shows(page: &str, command: &str, output: &str) {
 
 /// Checks that the commands in the report of a failure of `checker` work when they are copied.
 fn assert_commands_work(outside: &Outside, report: &str, checker: &str) {
-    for title in ["Reproduce: ", "Shrink: "] {
+    for (title, status) in [("Reproduce: ", 1), ("Shrink: ", 0)] {
         let line = report.lines().find_map(|line| line.strip_prefix(title));
-        let output = outside.shell(line.unwrap_or_else(|| panic!("`{title}` is missing in:\n{report}")).trim(), 0);
+        let output = outside.shell(line.unwrap_or_else(|| panic!("`{title}` is missing in:\n{report}")).trim(), status);
         assert!(output.contains(checker) || output.contains("Reproduce: "), "{output}");
     }
 }

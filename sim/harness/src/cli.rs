@@ -93,7 +93,7 @@ struct Cli {
 enum Command {
     /// Tests a system under faults with many seeds, and saves each failure as a plan
     Run(run::Args),
-    /// Reruns saved plans, and compares each outcome with the recorded one
+    /// Reruns saved plans, and fails while their bugs are there
     Replay(replay::Args),
     /// Finds a smaller plan that fails in the same way
     Shrink(shrink::Args),

@@ -2,7 +2,7 @@
 //!
 //! clap itself exits with 2 on a bad option. Status 101 means that cargo could not build the program.
 
-/// Every run passed, or a replayed plan gave the recorded outcome.
+/// Every run passed, or the command did its job.
 pub const PASSED: u8 = 0;
 /// A checker found a violation.
 pub const VIOLATION: u8 = 1;
@@ -13,7 +13,7 @@ pub const USAGE: u8 = 2;
 pub const VOID: u8 = 3;
 /// Nothing ran.
 pub const NOTHING: u8 = 4;
-/// The outcome of a replayed plan differs from the recorded one.
+/// With `replay --as-recorded`, an outcome differs from the recorded one.
 pub const NOT_AS_RECORDED: u8 = 5;
 /// Tells `git bisect run` to skip this build, because the run proves nothing.
 pub const BISECT_SKIP: u8 = 125;

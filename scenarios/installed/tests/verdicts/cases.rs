@@ -226,7 +226,7 @@ fn seeds_run_beside_a_slow_baseline_and_start_again_if_it_finds_a_difference() {
             scope.spawn(move || {
                 let (folder, found) = run(&cases);
                 expect(found, 1, &[]);
-                expect(folder.line(&format!("replay {plan}")), 0, &[Subject("broken")]);
+                expect(folder.line(&format!("replay --as-recorded {plan}")), 0, &[Subject("broken")]);
             });
         }
     });

@@ -141,7 +141,7 @@ fn a_merge_that_cannot_copy_a_failure_counts_no_seed() {
     let report = folder.json("fuzz system.toml --seeds 1..4 --no-shrink --corpus part", 1);
     let kept = report["failures"][0]["folder"].as_str().expect("a path");
     assert_contains(&folder.run("corpus merge part --corpus all", 1), &[wording::FOUR_SEEDS_MERGED]);
-    folder.run(&format!("replay {}/original.toml", kept.replace("part/", "all/")), 0);
+    folder.run(&format!("replay --as-recorded {}/original.toml", kept.replace("part/", "all/")), 0);
 
     let plan = format!("{kept}/original.toml");
     folder.write(&plan, &folder.read(&plan).replace("\"kill\"", "\"step-of-a-later-build\""));

@@ -73,7 +73,7 @@ fn a_saved_plan_records_whether_its_run_started_again_with_the_counter() {
         assert!(plan.contains(&knob), "{plan}");
         expect(folder.line(&format!("shrink {path} -o target/small.toml")), 0, &[]);
         assert!(fs::read_to_string(folder.path("target/small.toml")).unwrap().contains(&knob));
-        let replayed = expect(folder.outcome(&["replay", path]), 0, &[AS_RECORDED]);
+        let replayed = expect(folder.outcome(&["replay", "--as-recorded", path]), 0, &[AS_RECORDED]);
         assert_eq!(replayed.run()["trace"].as_str().unwrap(), found.run()["trace"]);
     }
 }

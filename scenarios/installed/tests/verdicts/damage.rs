@@ -263,7 +263,7 @@ fn run_keeps_the_whole_plan_beside_its_failing_round() {
     let folder = Folder::new(&format!("{node}{}faults = ['kill', 'restart']", crate::folder::CLIENT));
     expect(folder.line("run system.toml --seed 6 --out out"), 1, &[]);
     let [round, whole] = ["out/faults-6.toml", "out/whole-faults-6.toml"].map(|file| {
-        expect(folder.run(&["replay", file]), 0, &[Prints("as recorded")]);
+        expect(folder.run(&["replay", "--as-recorded", file]), 0, &[Prints("as recorded")]);
         fs::read_to_string(folder.path(file)).unwrap().matches("do = ").count()
     });
     assert!(round < whole, "{round} {whole}");

@@ -30,10 +30,10 @@ fn replay_names_the_files_that_have_changed() {
         assert!(kept.contains(name), "{name} is not in {kept}");
     }
     folder.write("unused.sh", "other");
-    let (status, text) = folder.run(&["replay", plan]);
+    let (status, text) = folder.run(&["replay", "--as-recorded", plan]);
     assert!(status == 0 && !text.contains(wording::HAS_CHANGED), "{text}");
     folder.write("start.sh", &start.replace(" --loses", ""));
-    let (status, text) = folder.run(&["replay", plan]);
+    let (status, text) = folder.run(&["replay", "--as-recorded", plan]);
     assert_eq!((status, text.matches(wording::HAS_CHANGED).count()), (5, 1), "{text}");
     assert!(text.contains(&format!("/here/start.sh {}", wording::HAS_CHANGED)), "{text}");
 }
@@ -52,7 +52,7 @@ fn replay_names_the_file_times_that_the_test_saw_if_the_run_differs() {
         set_day(&folder, name, day);
     }
     expect(folder.line("test --delay 0s --seed 1 -- test src/schema -nt generated"), 1, &[]);
-    let replay = || folder.run(&["replay", "target/reenact/faults-1.toml"]);
+    let replay = || folder.run(&["replay", "--as-recorded", "target/reenact/faults-1.toml"]);
 
     set_day(&folder, "generated", 4);
     set_day(&folder, "unseen", 0);
@@ -117,6 +117,6 @@ fn a_search_without_time_does_not_claim_that_runs_differ() {
     let folder = Folder::new(&format!("[node.db]\ncommand = '{program}'\n[run]\ntime = '2s'\nfaults = ['kill']"));
     expect(folder.line("run system.toml --seed 1"), 1, &[]);
     let (status, text) = folder.run(&["shrink", "target/reenact/faults-1.toml", "--budget", "1ms", "-o", "small.toml"]);
-    assert!(status == 0 && text.contains(wording::NO_TIME_TO_SHRINK), "{text}");
-    expect(folder.line("replay small.toml"), 0, &[AS_RECORDED]);
+    assert!(status == 3 && text.contains(wording::NO_TIME_TO_SHRINK), "{text}");
+    expect(folder.line("replay --as-recorded small.toml"), 0, &[AS_RECORDED]);
 }

@@ -57,7 +57,8 @@ fn a_kept_plan_tests_the_present_image_and_confirms_its_fix() {
     expect(folder.line("confirm kept/small.toml"), 1, &[Is("/answer", "not-fixed")]);
     write_image(&folder, "--sound");
     let moved = [Says(wording::IMAGE_MOVED), Prints("confirm kept/small.toml")];
-    expect(folder.run(&["replay", "kept/small.toml"]), 0, &moved);
+    expect(folder.run(&["replay", "--as-recorded", "kept/small.toml"]), 0, &moved);
+    expect(folder.line("replay kept"), 0, &[Class("pass"), Is("/plans/0/as_recorded", "false")]);
     expect(folder.line("replay kept --present"), 0, &[Class("pass")]);
     expect(folder.line("confirm kept/small.toml --runs 2"), 3, &[Is("/answer", "too-few-seeds"), Is("/luck", "0.25")]);
     expect(
@@ -113,10 +114,10 @@ fn a_replay_that_differs_names_a_new_file_beside_the_system_file() {
     folder.write("old.txt", "");
     keep(&folder, &system("command = 'ls /here; exec /here/keeper serve log --loses'", KILLS));
     fs::rename(folder.path("kept"), folder.path("target")).unwrap();
-    expect(folder.line("replay target/small.toml"), 0, &[AS_RECORDED]);
+    expect(folder.line("replay --as-recorded target/small.toml"), 0, &[AS_RECORDED]);
     fs::rename(folder.path("old.txt"), folder.path("notes.txt")).unwrap();
     expect(
-        folder.run(&["replay", "target/small.toml"]),
+        folder.run(&["replay", "--as-recorded", "target/small.toml"]),
         5,
         &[Says(wording::NOTES_ARE_NEW), Says(wording::FILE_IS_GONE)],
     );
@@ -129,7 +130,7 @@ fn a_changed_script_is_confirmed_only_against_its_earlier_copy() {
     keep(&folder, &system("command = 'sh /here/serve'", KILLS));
     expect(folder.line("confirm kept/small.toml"), 1, &[Is("/answer", "not-fixed")]);
     folder.write("serve", "exec /here/keeper serve log");
-    expect(folder.run(&["replay", "kept/small.toml"]), 5, &[Says(wording::SCRIPT_CHANGED)]);
+    expect(folder.run(&["replay", "--as-recorded", "kept/small.toml"]), 5, &[Says(wording::SCRIPT_CHANGED)]);
     expect(folder.line("confirm kept/small.toml --runs 2"), 3, &[Is("/answer", "no-old-build")]);
     let with_old = format!("confirm kept/small.toml --runs 2 --old {}", old.root().display());
     expect(folder.line(&with_old), 3, &[Is("/sightings", r#"{"failures": 2, "seeds": 2, "passes": 2}"#)]);
@@ -195,7 +196,7 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
     }
     expect(folder.line("run compose.yaml --seed 1"), 1, &[Quotes("got <*> xyzzy plugh *1")]);
     expect(
-        folder.line("replay target/reenact/faults-1.toml --log info"),
+        folder.line("replay --as-recorded target/reenact/faults-1.toml --log info"),
         0,
         &[Prints("got <hun\"ter> xyzzy plugh sesame1")],
     );
@@ -203,7 +204,7 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
     let plan = read("toml");
     let system = &plan[plan.find("reenact = 1").unwrap()..plan.find("[recorded]").unwrap()];
     assert!(["hun", "sesame", "xyzzy", "plugh"].iter().all(|secret| !system.contains(secret)), "{plan}");
-    let replay = || folder.run(&["replay", "target/reenact/faults-1.toml"]);
+    let replay = || folder.run(&["replay", "--as-recorded", "target/reenact/faults-1.toml"]);
     assert!(!replay().1.contains(wording::HAS_CHANGED));
     folder.write(".env", &variables.replace("sesame", "other"));
     folder.write("mounted", "2");

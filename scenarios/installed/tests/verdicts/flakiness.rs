@@ -159,7 +159,7 @@ fn python_compiles_a_large_project_once_and_never_runs_stale_code() {
     write_shop(2);
     expect(folder.run(&["run", "t.toml", "--seed", "5"]), 1, &[Prints("AssertionError: wrong price")]);
     // The replay does not depend on the cache.
-    let mut replay = folder.command(&["replay", "target/reenact/faults-5.toml"]);
+    let mut replay = folder.command(&["replay", "--as-recorded", "target/reenact/faults-5.toml"]);
     expect(Folder::finish(replay.env("REENACT_CACHE_SIZE", "0")), 0, &[Prints("as recorded")]);
 }
 

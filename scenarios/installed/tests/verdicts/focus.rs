@@ -27,7 +27,7 @@ fn a_focus_finds_a_race_and_keeps_only_its_round() {
     let path = found.run()["plan"].as_str().expect("the plan is kept");
     let plan = fs::read_to_string(folder.path(path)).expect("the plan is kept");
     assert!(plan.matches("do = \"check\"").count() <= 1 && plan.contains("is_kept"), "{plan}");
-    expect(folder.line(&format!("replay {path}")), 0, &[AS_RECORDED, Quotes("the buffer is gone")]);
+    expect(folder.line(&format!("replay --as-recorded {path}")), 0, &[AS_RECORDED, Quotes("the buffer is gone")]);
 }
 
 #[test]

@@ -235,9 +235,9 @@ x-reenact: {run: {time: 2s, faults: [kill], alarms: ["bad ${TOKEN}", "${OTHER}"]
     shared.extend(files.filter(|path| path.extension().unwrap() == "toml").map(|it| fs::read_to_string(it).unwrap()));
     assert!(shared.contains("line = \"*starting with*\""), "{shared}");
     assert!(["battery", "staple", "sesame", "plugh"].iter().all(|secret| !shared.contains(secret)), "{shared}");
-    expect(folder.line("replay target/kept"), 0, &[AS_RECORDED]);
+    expect(folder.line("replay --as-recorded target/kept"), 0, &[AS_RECORDED]);
     // Earlier releases have kept the value in the fingerprint.
     let plan = fs::read_to_string(kept_plan(&folder)).unwrap();
     folder.write("old.toml", &plan.replace("bad *\"", "bad battery-staple\"").replace("build = \"", "build = \"old"));
-    expect(folder.line("replay old.toml"), 0, &[AS_RECORDED]);
+    expect(folder.line("replay --as-recorded old.toml"), 0, &[AS_RECORDED]);
 }

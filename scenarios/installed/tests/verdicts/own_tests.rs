@@ -46,7 +46,7 @@ fn a_flaky_test_is_a_plan_for_replay_shrink_enter_and_confirm() {
     assert!(!folder.path("result").exists(), "the real directory stays as it is");
     assert!(fs::read_to_string(folder.path("target/junit.xml")).unwrap().contains("cat: result"));
     // A recorded failure gives the status 0 only if it repeats.
-    expect(folder.run(&["replay", &plan]), 0, &[Prints("cat: result")]);
+    expect(folder.run(&["replay", "--as-recorded", &plan]), 0, &[Prints("cat: result")]);
     // These seeds have delays after calls. `stalls` shrinks the other kinds.
     let mut busy =
         [5, 14, 20, 2, 8, 17].into_iter().map(|seed| test(&folder, &format!("--seed {seed}"), "sh check.sh"));

@@ -125,7 +125,11 @@ fn a_system_file_in_a_cargo_project_reaches_its_target_and_notices_changes() {
     }
     expect(folder.line("run tests/db.toml --seed 1"), 1, &[Class("crash")]);
     folder.write("target/debug/server", "");
-    expect(folder.run(&["replay", "target/reenact/faults-1.toml"]), 5, &[Prints("/here/target/debug/server")]);
+    expect(
+        folder.run(&["replay", "--as-recorded", "target/reenact/faults-1.toml"]),
+        5,
+        &[Prints("/here/target/debug/server")],
+    );
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn a_saved_plan_keeps_its_disabled_checkers() {
     for (names, status) in [("\"no-alarms\"", 0), ("", 5), ("'no-alarm'", 2)] {
         let edited = saved.replace("without-checks = [\"no-alarms\"]", &format!("without-checks = [{names}]"));
         folder.write("target/plan.toml", &edited.replace("directory = \"../..\"", "directory = \"..\""));
-        expect(folder.run(&["replay", "target/plan.toml"]), status, &[]);
+        expect(folder.run(&["replay", "--as-recorded", "target/plan.toml"]), status, &[]);
     }
 }
 

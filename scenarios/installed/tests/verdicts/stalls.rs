@@ -29,7 +29,7 @@ fn with_tally(flags: &[&str]) -> Folder {
 fn finds_a_race(folder: &Folder, line: &str) -> String {
     let found = expect(test(folder, SEARCH, line), 1, &[FLAKY_VERDICT]);
     let plan = found.run()["plan"].as_str().expect("it names the plan").to_owned();
-    expect(folder.run(&["replay", &plan]), 0, &[]);
+    expect(folder.run(&["replay", "--as-recorded", &plan]), 0, &[]);
     plan
 }
 
@@ -156,5 +156,5 @@ fn a_stall_of_go_names_the_line_of_the_program() {
     compile(&folder, GO, &["build", "-ldflags=-s", "-o", "claim", &format!("{RACES}/claim.go")]);
     let plan = finds_a_race(&folder, "./claim");
     shrunk_stalls(&folder, &plan);
-    expect(folder.run(&["replay", "target/small.toml"]), 0, &[Prints("`main.claim` at claim.go:")]);
+    expect(folder.run(&["replay", "--as-recorded", "target/small.toml"]), 0, &[Prints("`main.claim` at claim.go:")]);
 }

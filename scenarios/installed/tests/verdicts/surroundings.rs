@@ -66,12 +66,12 @@ fn a_plan_has_no_secret_and_repeats_its_run_for_another_user_in_another_checkout
         let text = fs::read_to_string(there.path(name)).unwrap();
         assert!(!text.contains("sesame") && !text.contains("corner-shop"), "{name}: {text}");
     }
-    let replay = |folder, home| with_home(folder, home, &["replay", "build/out/faults-1.toml"]);
+    let replay = |folder, home| with_home(folder, home, &["replay", "--as-recorded", "build/out/faults-1.toml"]);
     expect(Folder::finish(&mut replay(&there, &other_home)), 0, &[Prints("token *")]);
     let plan = fs::read_to_string(there.path("build/out/faults-1.toml")).unwrap();
     drop((there, other_home));
     here.write("build/out/faults-1.toml", &plan);
-    let replay = |folder, home| with_home(folder, home, &["replay", "build/out/faults-1.toml"]);
+    let replay = |folder, home| with_home(folder, home, &["replay", "--as-recorded", "build/out/faults-1.toml"]);
     expect(
         Folder::finish(replay(&here, &home).env_remove("SHOP_NAME")),
         0,

@@ -94,7 +94,7 @@ fn text_of_users_never_begins_a_line() {
     folder.write("say.sh", &script);
     let mut texts = vec![
         folder.run("run system.toml --seed 1 --out out --junit run.xml", 1),
-        folder.run("replay out/faults-1.toml --log info", 0),
+        folder.run("replay --as-recorded out/faults-1.toml --log info", 0),
         folder.run("shrink out/faults-1.toml --budget 1s", 0),
         folder.run("fuzz system.toml --seeds 1 --no-shrink --junit fuzz.xml", 1),
         folder.run("corpus show programs system.toml", 0),

@@ -29,7 +29,7 @@ fn a_failure_with_different_bytes_counts_but_is_not_as_recorded() {
     let places = ["/disk/copied", "/disk/mapped", "/disk/written", "a pipe", "a socket", "standard output"];
     assert_eq!(found.run()["differing_writes"], json!(places.map(|place| format!("leak on test to {place}"))));
 
-    let replayed = expect(folder.outcome(&["replay", PLAN]), 5, &[Not(&AS_RECORDED)]);
+    let replayed = expect(folder.outcome(&["replay", "--as-recorded", PLAN]), 5, &[Not(&AS_RECORDED)]);
     assert_eq!(replayed.run()["trace"], found.run()["trace"]);
     assert!(replayed.json["plans"][0]["differences"].to_string().contains("leak on test to /disk/"), "{replayed}");
 }
@@ -54,7 +54,7 @@ fn simulated_random_bytes_and_the_cache_of_python_are_as_recorded() {
     let found = expect(folder.line("run system.toml --seed 1"), 1, &[]);
     assert_eq!(found.run()["differing_writes"], json!([]));
     crate::differences::set_day(&folder, "leak.c", 1);
-    expect(folder.outcome(&["replay", PLAN]), 0, &[AS_RECORDED]);
+    expect(folder.outcome(&["replay", "--as-recorded", PLAN]), 0, &[AS_RECORDED]);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_plan_stores_no_hash_of_a_password_and_four_digits_for_a_token() {
         let table: String = rest.lines().skip(1).take_while(|line| !line.is_empty()).collect();
         assert_eq!(table.len(), "all = ''".len() + digits, "{table}");
 
-        expect(run(&["replay", PLAN], secret), 0, &[]);
-        expect(run(&["replay", PLAN], &secret.replace('2', "3")), status, &[Prints(hint)]);
+        expect(run(&["replay", "--as-recorded", PLAN], secret), 0, &[]);
+        expect(run(&["replay", "--as-recorded", PLAN], &secret.replace('2', "3")), status, &[Prints(hint)]);
     }
 }

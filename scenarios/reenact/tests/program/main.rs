@@ -113,14 +113,14 @@ fn a_kept_failure_repeats_and_passes_without_its_defect() {
     let report = stdout(&reenact(folder.path(), &run), 1);
     let kept = report.lines().find_map(|line| line.strip_prefix("Reproduce: cargo reenact replay "));
     let kept = kept.unwrap_or_else(|| panic!("the command is missing in:\n{report}"));
-    let again = stdout(&reenact(folder.path(), &["replay", kept]), 0);
+    let again = stdout(&reenact(folder.path(), &["replay", "--as-recorded", kept]), 0);
     assert!(again.starts_with("crash, as recorded: ") && again.contains("no-panic"), "{again}");
     let place = report.lines().find(|line| line.starts_with("  at: ")).expect("a failure has a place");
     assert!(again.lines().any(|line| line == place), "`{place}` is missing in:\n{again}");
 
     let sound = read(folder.path(), kept).replace("defects = [\"tikv-18030\"]\n", "");
     write(folder.path(), "sound.toml", &sound);
-    let differs = stdout(&reenact(folder.path(), &["replay", "sound.toml"]), 5);
+    let differs = stdout(&reenact(folder.path(), &["replay", "--as-recorded", "sound.toml"]), 5);
     assert!(
         differs.starts_with("pass, not as recorded: ") && differs.contains("recorded crash, now pass"),
         "{differs}"
@@ -183,7 +183,7 @@ fn a_shrunk_plan_needs_each_of_its_steps() {
         serde_json::from_str(&stdout(&reenact(folder.path(), &run), 1)).expect("one JSON object");
     let plan = json["failures"][0]["plan"].as_str().expect("the plan is kept").to_owned();
     stdout(&reenact(folder.path(), &["shrink", &plan, "-o", "small.toml"]), 0);
-    stdout(&reenact(folder.path(), &["replay", "small.toml"]), 0);
+    stdout(&reenact(folder.path(), &["replay", "--as-recorded", "small.toml"]), 0);
     let small = read(folder.path(), "small.toml");
     let (small, recorded) = small.split_once("[recorded]").expect("the outcome is recorded");
     let fingerprint = recorded.lines().find_map(|line| line.strip_prefix("fingerprint = ")).expect("a fingerprint");
@@ -224,7 +224,7 @@ fn a_campaign_keeps_a_failure_with_the_hash_of_its_trace() {
     let text = stdout(&reenact(folder.path(), &fuzz), 1);
     let kept = text.lines().find_map(|line| line.strip_prefix("  saved in ")).expect("a failure is kept");
     let plan = format!("{kept}/original.toml");
-    let replayed = stdout(&reenact(folder.path(), &["replay", &plan]), 0);
+    let replayed = stdout(&reenact(folder.path(), &["replay", "--as-recorded", &plan]), 0);
     assert!(replayed.starts_with("safety violation, as recorded: "), "{replayed}");
     let (_, hash) = replayed.split_once(", trace ").expect("the report has the hash");
     assert!(read(folder.path(), &plan).contains(&format!("trace = \"{}\"", &hash[..16])), "{replayed}");

@@ -11,24 +11,24 @@ const REASON: &str = "`kernel = 3` is ignored";
 #[test]
 fn an_older_plan_that_passes_is_tried_with_other_seeds() {
     let files = files_of("124f965a");
-    for (options, status) in [(&[][..], 5), (&["--present"], 1)] {
-        let text = stdout(&reenact(files.path(), &[&["replay", PLAN], options].concat()), status);
+    for options in [&[][..], &["--present"]] {
+        let text = stdout(&reenact(files.path(), &[&["replay", PLAN], options].concat()), 1);
         assert!(text.contains(REASON), "{text}");
         let saved = text.split_whitespace().find(|word| word.starts_with("target/") && word.ends_with(".toml"));
         let saved = saved.unwrap_or_else(|| panic!("{text}"));
         assert!(!read(files.path(), saved).contains("\nkernel = "));
-        assert!(stdout(&reenact(files.path(), &["replay", saved]), 0).contains(", as recorded"));
+        assert!(stdout(&reenact(files.path(), &["replay", "--as-recorded", saved]), 0).contains(", as recorded"));
     }
 }
 
 #[test]
-fn an_older_plan_that_passes_with_all_seeds_is_not_as_recorded() {
+fn an_older_plan_that_passes_with_all_seeds_proves_nothing_without_a_rate() {
     let files = files_of("124f965a");
     let fixed = read(files.path(), PLAN).replace("echo BROKEN", "echo fine");
     let of_old_release = fixed.replace("kernel = 3\n", "").replace("build = \"0.8.0", "build = \"0.5.0");
     for (plan, reason) in [(fixed, REASON), (of_old_release, "Reenact 0.5.0 saved the plan")] {
         write(files.path(), "plan.toml", &plan);
-        let text = stdout(&reenact(files.path(), &["replay", "plan.toml"]), 5);
+        let text = stdout(&reenact(files.path(), &["replay", "plan.toml"]), 3);
         assert!(text.contains(reason) && text.contains("0 of 11 seeds fail"), "{text}");
     }
 }

@@ -30,14 +30,14 @@ fn hints(folder: &Path, args: &[&str], status: i32) -> String {
 fn plans_stay_readable() {
     let (folder, vocabulary) = (files_of("18c80a2"), Vocabulary::of::<Store>());
     let plans = std::fs::read_dir(folder.path().join("plans")).expect("the folder exists");
-    let mut recorded = vec!["replay".to_owned()];
+    let mut recorded = vec!["replay".to_owned(), "--as-recorded".to_owned()];
     for plan in plans.map(|entry| entry.expect("the folder can be read").path()) {
         let (name, text) = (plan.display().to_string(), std::fs::read_to_string(&plan).expect("the file exists"));
         let plan = Plan::parse(&text, &vocabulary).unwrap_or_else(|error| panic!("{}", error.render(&name, &text)));
         assert_eq!(Plan::parse(&plan.to_string(), &vocabulary), Ok(plan.clone()), "{name}");
         recorded.extend(plan.recorded.map(|_| name));
     }
-    assert_eq!(recorded.len(), 3);
+    assert_eq!(recorded.len(), 4);
     let args: Vec<&str> = recorded.iter().map(String::as_str).collect();
     assert_eq!(stdout(&reenact(folder.path(), &args), 0).matches("safety violation, as recorded").count(), 2);
 }

@@ -30,7 +30,7 @@ fn only_the_files_that_a_command_tests_choose_its_system() {
     assert!(read(folder.path(), "out/faults-1.toml").contains("\ntests = \"installed\"\n"));
     assert!(run(&["run", "snapshot-gc", "--seed", "1", "--out", "out"], 0).contains(" snapshot-gc "));
 
-    let both = run(&["replay", "out/faults-1.toml", "quiet.toml"], 0);
+    let both = run(&["replay", "out/faults-1.toml", "quiet.toml"], 1);
     assert!(both.starts_with("crash, as recorded: ") && both.contains("\npass: quiet.toml"), "{both}");
     write(folder.path(), "other.toml", &format!("tests = \"stone\"\n{QUIET}"));
     for (args, message) in [

@@ -55,6 +55,8 @@ pub struct AnyPlan {
     pub(crate) outdated_test: Option<Arc<str>>,
     /// Why the seed may not reproduce the recorded run, if the plan comes from an older kernel or release.
     pub(crate) outdated_seed: Option<String>,
+    /// The value of `accept-weak` in `[recorded.test]`. It holds even if the plan has no failure rate.
+    pub(crate) accepts_weak: bool,
     /// The typed plan, with its setup, settings and steps.
     pub(crate) body: Arc<PlanBody>,
     /// Whether this is the plan of a failed recording run (a run that finds places to inject faults). Such a plan is
@@ -115,6 +117,7 @@ impl AnyPlan {
             measured: None,
             outdated_test: None,
             outdated_seed: None,
+            accepts_weak: false,
             body: Arc::new(PlanBody {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
@@ -182,7 +185,9 @@ impl AnyPlan {
             let printed = self.hashed_text();
             let texts = [&kernel::earlier_hashed_texts(text, &printed)[..], &[printed]].concat();
             let is_unedited = |test: &MeasuredTest| texts.iter().any(|text| test.hash_with(text) == test.hash);
-            match MeasuredTest::from_plan_text(text)? {
+            let test = MeasuredTest::from_plan_text(text)?;
+            self.accepts_weak = test.as_ref().is_some_and(|test| test.accepts_weak);
+            match test {
                 Some(test) if is_unedited(&test) && self.plan_of(&test).is_some() => {
                     self.measured = Some(Arc::new(MeasuredTest { hash: self.hash_of(&test), ..test }));
                 }

@@ -1,7 +1,7 @@
 //! The `replay` command: runs plans from files.
 //!
-//! By default, it compares each outcome with the recorded one. With `--present`, it instead treats the plans as
-//! regression tests for the current build. With `--seeds`, it counts how many seeds fail.
+//! It says whether each run was as recorded. If a recorded failure does not recur, the plan goes on as a regression
+//! test. With `--seeds`, it counts how many seeds fail.
 //!
 //! | module | contents |
 //! |---|---|
@@ -54,18 +54,17 @@ use crate::{
 /// The text below the options in `replay --help`, which lists the exit statuses of each mode.
 const AFTER_HELP: &str = "\
 Exit status:
-  0    the outcome is the recorded one; or nothing was recorded and the run passed
-  1    nothing was recorded, and a checker reported a violation that is not known
-  2    usage error, or a plan that cannot be read
-  3    the run proves nothing, for the same reasons as with `run`
-  5    the outcome differs from the recorded one
-With several plans, status 5 takes precedence, then 1, then 3.
-
-With --present, --system, --path or several seeds:
   0    no run failed, and each plan passed under the conditions of its recorded failure
   1    a run failed: a checker reported a violation that is not known
+  2    usage error, or a plan that cannot be read
   3    no run failed, but the runs of some plan prove nothing
-Without --seeds, a saved failure runs as many seeds as its failure rate requires, within a limit on their work.
+If a recorded failure does not recur, its plan runs as many seeds as its failure rate requires, within a limit on their
+work.
+
+With --as-recorded, for scripts that check determinism:
+  0    each outcome is the recorded one, even a violation
+  3    a run reached no verdict
+  5    an outcome differs from the recorded one
 
 With --bisect, for `git bisect run`:
   0    no violation
@@ -88,9 +87,12 @@ pub struct Args {
     /// Plans to run, or directories of plans
     #[arg(required = true, value_name = "FILE.toml")]
     files: Vec<PathBuf>,
-    /// Runs the plans as regression tests: uses the current images, and ignores the recorded outcomes
+    /// Requires each step of a hand-written plan to take effect, and does not compare runs with the recorded outcomes
     #[arg(long)]
     present: bool,
+    /// Runs each plan once with its saved images, and exits with 0 only if the outcome is the recorded one
+    #[arg(long, conflicts_with_all = ["present", "system", "path", "upgrade_path", "bisect", "seeds"])]
+    as_recorded: bool,
     #[command(flatten)]
     build: CurrentBuildArgs,
     /// Shows the logs of the processes: a level such as `info`, or a filter such as `node=debug`
@@ -136,6 +138,13 @@ impl Args {
     fn is_for_one_run(&self) -> bool {
         self.log.is_some() || self.timeline || self.record.is_some() || self.stop_at.is_some() || self.bisect
     }
+
+    /// Whether the plan runs on the current images and files, instead of those that it pins. Only a user who watches or
+    /// compares one run of a saved plan wants an image that has since been replaced.
+    fn tests_current_build(&self, plan: &AnyPlan) -> bool {
+        let is_test = plan.recorded.is_some() && !self.as_recorded && !self.is_for_one_run();
+        self.present || (is_test && !plan.system.typed.outdated_pins(plan).is_empty())
+    }
 }
 
 /// Validates the value of `--log` by checking its levels. The system under test checks the rest, such as fields in
@@ -170,8 +179,17 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
         OutputKind::Trace.check_replaceable("--record", path)?;
     }
     let saved = args.files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<Vec<_>, _>>()?;
-    let prepare =
-        |plan| if args.present { args.build.apply_to(systems, plan) } else { Ok(RegressionPlan::pinned(plan)) };
+    if let Some((file, _)) = args.files.iter().zip(&saved).find(|(_, plan)| args.as_recorded && plan.recorded.is_none())
+    {
+        return Err(Refused(format!("--as-recorded: {} has no recorded outcome", file.display())).into());
+    }
+    let prepare = |plan| {
+        if args.tests_current_build(plan) {
+            args.build.apply_to(systems, plan)
+        } else {
+            Ok(RegressionPlan::pinned(plan))
+        }
+    };
     let mut regressions = saved.iter().map(prepare).collect::<Result<Vec<_>, _>>()?;
     refuse_unknown_machines(&args.filter.only, &regressions)?;
 
@@ -212,7 +230,7 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
 }
 
 /// Returns the test with which each plan continues if its own seed does not fail. Only recorded failures have
-/// one, and only if no option asks for a single run. Without `--present`, their seeds must also be outdated.
+/// one, and only if no option asks for a single run.
 fn regression_tests(
     args: &Args,
     systems: Systems,
@@ -221,12 +239,13 @@ fn regression_tests(
 ) -> Result<Vec<Option<RegressionTest>>, Refused> {
     let test = |(plan, regression): (&AnyPlan, &RegressionPlan)| {
         let has_failure = plan.recorded.as_ref().is_some_and(|recorded| recorded.class.is_violation());
-        let has_test = has_failure && !args.is_for_one_run();
-        if !args.present {
-            let is_needed = has_test && plan.outdated_seed.is_some();
-            return Ok(is_needed.then(|| RegressionTest::new(plan, RegressionPlan::pinned(&plan.regression_test()))));
+        if !has_failure || args.as_recorded || args.is_for_one_run() {
+            Ok(None)
+        } else if args.tests_current_build(plan) {
+            args.build.test_for(systems, plan, regression).map(Some)
+        } else {
+            Ok(Some(RegressionTest::new(plan, RegressionPlan::pinned(&plan.regression_test()))))
         }
-        has_test.then(|| args.build.test_for(systems, plan, regression)).transpose()
     };
     saved.iter().zip(regressions).map(test).collect()
 }
@@ -287,8 +306,8 @@ fn run_seeds(
     Ok((Assessment::combined_status(&assessments), entries))
 }
 
-/// Runs each plan once, and reports each run. If `saved` is given, it runs those plans instead of the ones in
-/// `regressions`, and compares the outcomes with the recorded ones. Returns the exit status, and the entries for
+/// Runs each plan once, and reports each run. If the plans are also given as they were `saved`, it compares
+/// the outcomes with the recorded ones. Returns the exit status, and the entries for
 /// `--json`. A plan that has an entry in `tests` may continue with more seeds.
 fn run_once(
     args: &Args,
@@ -297,15 +316,18 @@ fn run_once(
     saved: Option<&[AnyPlan]>,
     tests: &[Option<RegressionTest>],
 ) -> anyhow::Result<(u8, Vec<Value>)> {
-    let plans: Vec<AnyPlan> = match saved {
-        Some(saved) => saved.to_vec(),
-        None => regressions.iter().map(|regression| regression.plan.clone()).collect(),
-    };
+    let plans: Vec<AnyPlan> = regressions.iter().map(|regression| regression.plan.clone()).collect();
     let (pool, mut results) = run_plans(args, system, &plans)?;
+    let plans = saved.unwrap_or(&plans);
+    let build = LazyCell::new(version::build_id);
+    let mut all_differences = vec![None; plans.len()];
     let mut pending = Vec::new();
     for (position, done) in results.iter_mut().enumerate() {
-        let Some(done) = done else { continue };
-        if plans[position].recorded.is_none() {
+        let (plan, Some(done)) = (&plans[position], done) else { continue };
+        if plan.recorded.is_some() {
+            all_differences[position] = Some(plan.differences_from_recorded(&done.result, &build));
+        }
+        if plan.recorded.is_none() || !(args.as_recorded || args.bisect) {
             regressions[position].validate_pass(&mut done.result);
         }
         if let Some(Some(test)) = tests.get(position)
@@ -317,24 +339,18 @@ fn run_once(
     }
     let mut tested = regression::run_all(args, pool, pending)?;
 
-    let build = LazyCell::new(version::build_id);
-    // `worst` is the status of the plans that are compared with a recorded outcome, or that run with `--bisect`. The
-    // statuses of the other plans are combined at the end, from `assessments`.
+    // `worst` is the status with `--as-recorded` or `--bisect`. Otherwise it comes from `assessments`.
     let mut worst = exit::PASSED;
     let mut assessments = Vec::new();
     let mut entries = Vec::new();
-    for (((file, plan), regression), done) in args.files.iter().zip(&plans).zip(regressions).zip(results) {
+    for (((file, plan), regression), done) in args.files.iter().zip(plans).zip(regressions).zip(results) {
         // An interruption leaves some plans without a result.
         let Some(mut done) = done else { continue };
-        let differences = plan.recorded.is_some().then(|| plan.differences_from_recorded(&done.result, &build));
+        let differences = &all_differences[done.number as usize];
         let replayed = ReplayedRun { file, plan, regression, differences: differences.as_deref() };
         if let Some(tested) = tested.remove(&(done.number as usize)) {
             let (assessment, entry) = regression::report(args, pool, &replayed, tested, done)?;
-            if differences.is_some() {
-                worst = exit::worse(&PRECEDENCE, worst, assessment.status);
-            } else {
-                assessments.push(assessment);
-            }
+            assessments.push(assessment);
             entries.push(entry);
             continue;
         }
@@ -342,7 +358,7 @@ fn run_once(
 
         let class = done.result.verdict.class;
         if let Some(differences) = replayed.differences
-            && !args.bisect
+            && args.as_recorded
         {
             let status = status_for_comparison(class, differences);
             worst = exit::worse(&PRECEDENCE, worst, status);
@@ -435,7 +451,8 @@ fn run_plans(
 /// It also does the extra runs that the report needs. After a violation, it runs the same plan without faults, and
 /// stores the result in `done.blame`. With `--timeline`, it runs the plan again to collect the timeline.
 fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut FinishedJob) -> anyhow::Result<()> {
-    let ReplayedRun { plan, regression, .. } = *replayed;
+    let regression = replayed.regression;
+    let plan = &regression.plan;
     let verdict = &done.result.verdict;
     if !args.json {
         replayed.print_headline(done);
@@ -502,8 +519,7 @@ fn refuse_unknown_machines(names: &[String], plans: &[RegressionPlan]) -> Result
     }
 }
 
-/// Returns the exit status for a run that was compared with its plan's recorded outcome. Reproducing a recorded
-/// violation counts as success.
+/// Returns the exit status for `--as-recorded`.
 fn status_for_comparison(class: Class, differences: &[String]) -> u8 {
     match (class, differences) {
         (_, []) => exit::PASSED,

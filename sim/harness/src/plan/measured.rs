@@ -28,7 +28,7 @@ pub(crate) struct MeasuredTest {
     pub round: Option<usize>,
     /// The TOML text of the test's knobs and steps, if they differ from the plan's.
     pub stronger: Option<String>,
-    /// Whether a replay passes although the test is too weak. Releases up to 0.7.0 lack the key, and accept that.
+    /// Whether a replay passes although the test is too weak.
     pub accepts_weak: bool,
     /// The value of [`MeasuredTest::hash_with`] at the time of the measurement.
     pub hash: String,
@@ -57,13 +57,13 @@ impl MeasuredTest {
         let table = spot.fields("[recorded.test]")?;
         table.only(&["seeds", "failed", "setup-fails", "needs", "round", "stronger", "accept-weak", "hash"])?;
         Ok(Some(Self {
-            seeds: table.required("seeds", Some("seeds = 12"))?,
+            seeds: table.optional("seeds")?.unwrap_or_default(),
             failed: read_set(&table, "failed", |seed| u64::read(&seed))?,
             setup_fails: table.optional("setup-fails")?.unwrap_or_default(),
             needs: read_set(&table, "needs", |step| u64::read(&step).map(|step| step as usize))?,
             round: table.optional::<u64>("round")?.filter(|steps| *steps > 0).map(|steps| steps as usize),
             stronger: table.optional("stronger")?,
-            accepts_weak: table.optional("accept-weak")?.unwrap_or(true),
+            accepts_weak: table.optional("accept-weak")?.unwrap_or_default(),
             hash: table.optional("hash")?.unwrap_or_default(),
         }))
     }

@@ -51,6 +51,8 @@ pub struct RegressionTest {
     pub regression: RegressionPlan,
     /// The test's results on the build with the bug.
     pub measured: Option<Arc<MeasuredTest>>,
+    /// Whether the test may pass with fewer passes than it needs.
+    pub accepts_weak: bool,
     /// The stronger variant that was measured before the saved plan was edited.
     outdated: Option<AnyPlan>,
     /// The numbers of the steps that wait for another event than in the saved plan.
@@ -60,17 +62,16 @@ pub struct RegressionTest {
 impl RegressionTest {
     /// Combines the `saved` plan's measurement with `regression`, which comes from [`AnyPlan::regression_test`].
     pub fn new(saved: &AnyPlan, regression: RegressionPlan) -> Self {
+        // A checker that was off when the plan was saved must not stay off for good.
+        let plan = saved.system.typed.without_checks(regression.plan, &[]);
+        let regression = RegressionPlan { plan, ..regression };
         Self {
+            accepts_weak: saved.accepts_weak,
             outdated: saved.outdated_test.as_ref().and_then(|text| regression.plan.with_knobs_and_steps(text)),
             regression: RegressionPlan { is_sampled: true, ..regression },
             measured: saved.measured.clone(),
             replaced_steps: BTreeSet::new(),
         }
-    }
-
-    /// Whether the test may pass with fewer passes than it needs.
-    pub fn accepts_weak(&self) -> bool {
-        self.measured.as_ref().is_none_or(|measured| measured.accepts_weak)
     }
 
     /// Returns the recorded failure rate.

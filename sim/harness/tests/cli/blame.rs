@@ -100,7 +100,19 @@ fn a_weak_regression_test_passes_only_if_its_plan_accepts_that() {
     // Earlier releases did not write the key.
     let kept = script.read("kept.toml").replace("accept-weak = false\n", "");
     script.write("kept.toml", &kept);
+    script.output("replay kept.toml --system s", 3);
+    script.write("kept.toml", &kept.replace("\nhash = ", "\naccept-weak = true\nhash = "));
     assert!(script.output("replay kept.toml --system s", 0).contains("too weak"));
     script.write("s", "loses@700");
     script.output("replay kept.toml --system s", 1);
+}
+
+#[test]
+fn a_plan_without_a_failure_rate_passes_only_if_it_accepts_that() {
+    let script = Script::new("loses");
+    script.output("run s --seed 1 --out .", 1);
+    script.write("s", "");
+    assert!(script.output("replay faults-1.toml --system s", 3).contains("accept-weak"));
+    script.write("faults-1.toml", &(script.read("faults-1.toml") + "[recorded.test]\naccept-weak = true\n"));
+    script.output("replay faults-1.toml --system s", 0);
 }

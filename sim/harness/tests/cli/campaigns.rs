@@ -287,7 +287,9 @@ fn a_failure_is_shrunk_shown_and_replayed() {
     let failure = shrunk.first().and_then(|line| line["folder"].as_str()).unwrap_or_else(|| panic!("{found}"));
     let small = format!("{failure}/shrunk.toml");
     for plan in [&*small, &format!("{failure}/original.toml")] {
-        assert!(output(folder.path(), &["replay", plan], 0).starts_with("safety violation, as recorded: "));
+        assert!(
+            output(folder.path(), &["replay", "--as-recorded", plan], 0).starts_with("safety violation, as recorded: ")
+        );
     }
     let name = failure.rsplit('/').next().expect("a path has a name");
     let shown = output(folder.path(), &["corpus", "show", &name[..name.len() - 3], "--corpus", "c"], 0);

@@ -88,7 +88,7 @@ fn the_cut_and_whole_plans_may_accompany_their_original() {
     for name in ["cut-faults-1.toml", "whole-faults-1.toml"] {
         script.write(name, "not read");
     }
-    for (line, status) in [("shrink", 0), ("report", 0), ("confirm", 1), ("replay --record /dev/null", 0)] {
+    for (line, status) in [("shrink", 0), ("report", 0), ("confirm", 1), ("replay --record /dev/null", 1)] {
         script.output(&format!("{line} cut-faults-1.toml faults-1.toml whole-faults-1.toml"), status);
         script.output(&format!("{line} cut-faults-1.toml faults-1.toml faults-2.toml"), 2);
     }
@@ -96,14 +96,15 @@ fn the_cut_and_whole_plans_may_accompany_their_original() {
 }
 
 #[test]
-fn confirm_adds_the_failure_rate_unless_told_not_to() {
+fn confirm_adds_the_failure_rate_only_on_request() {
     let script = Script::new("loses");
     script.output("run s --seed 1 --out .", 1);
     let saved = script.read("faults-1.toml");
     script.write("fixed", "");
+    script.output("confirm faults-1.toml --system fixed --runs 20", 0);
     script.output("confirm faults-1.toml --system fixed --runs 20 --no-update", 0);
     assert_eq!(script.read("faults-1.toml"), saved);
-    script.output("confirm faults-1.toml --system fixed --runs 20", 0);
+    script.output("confirm faults-1.toml --system fixed --runs 20 --update", 0);
     assert_contains(&script.read("faults-1.toml"), &["[recorded.test]"]);
 }
 

@@ -48,7 +48,7 @@ fn an_interrupt_in_the_second_run_or_the_control_keeps_the_failure() {
         let script = Script::new(&format!("loses {word}"));
         let output: Value = serde_json::from_str(&script.output("run s --seed 1 --json --out o", 130)).expect("JSON");
         assert_eq!(output["failures"][0]["unconfirmed"], is_unconfirmed, "{output}");
-        assert_contains(&script.output("replay o/faults-1.toml", 0), &["safety violation, as recorded"]);
+        assert_contains(&script.output("replay --as-recorded o/faults-1.toml", 0), &["safety violation, as recorded"]);
 
         let script = Script::new(&format!("loses {word}"));
         let runs = events(&script.output("fuzz s --seeds 1..1 --json", 130), "run");

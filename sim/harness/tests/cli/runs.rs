@@ -39,14 +39,15 @@ fn run_prints_a_line_for_each_scenario_and_details_of_failures() {
 fn a_kept_failure_repeats_and_passes_without_its_defect() {
     let folder = folder();
     let found = output(folder.path(), &["run", "--defect", "counter-1", "--seed", "3", "--out", "kept"], 1);
-    let again = output(folder.path(), &["replay", "kept/crashes-3-counter-1.toml"], 0);
+    let again = output(folder.path(), &["replay", "kept/crashes-3-counter-1.toml"], 1);
+    output(folder.path(), &["replay", "--as-recorded", "kept/crashes-3-counter-1.toml"], 0);
     assert!(again.starts_with("safety violation, as recorded: kept/crashes-3-counter-1.toml\n"), "{again}");
     let place = found.lines().find(|line| line.starts_with("  at: ")).expect("a failure has a place");
     assert_contains(&again, &[place]);
 
     let sound = read(folder.path(), "kept/crashes-3-counter-1.toml").replace("defects = [\"counter-1\"]\n", "");
     write(folder.path(), "sound.toml", &sound);
-    let differs = output(folder.path(), &["replay", "sound.toml"], 5);
+    let differs = output(folder.path(), &["replay", "--as-recorded", "sound.toml"], 5);
     assert!(
         differs.starts_with("pass, not as recorded: sound.toml\n  class: recorded safety, now pass\n"),
         "{differs}"
@@ -77,10 +78,13 @@ fn a_shrunk_plan_has_a_comment_and_repeats() {
     let small = read(folder.path(), "small.toml");
     assert!(small.starts_with("# safety: no-lost-addition\n# property: a crash loses no addition ("), "{small}");
     assert_contains(&small, &["# Timeline since the first step:\n", "do = \"add\"", "do = \"crash\""]);
-    assert!(output(folder.path(), &["replay", "small.toml"], 0).starts_with("safety violation, as recorded: "));
+    assert!(
+        output(folder.path(), &["replay", "--as-recorded", "small.toml"], 0)
+            .starts_with("safety violation, as recorded: ")
+    );
 
     assert_contains(
-        &output(folder.path(), &["shrink", "passes.toml"], 0),
+        &output(folder.path(), &["shrink", "passes.toml"], 3),
         &["pass: passes.toml\nOnly a plan that fails"],
     );
     assert_contains(&output(folder.path(), &["shrink", "panics.toml"], 3), &["has no verdict", "run-panics"]);
@@ -93,6 +97,28 @@ fn traces_are_equal_for_any_number_of_workers() {
     let one = with_jobs("1");
     assert!(one.starts_with("9 of 9 plans gave equal traces in two processes, "), "{one}");
     assert_eq!(one, with_jobs("3"), "the line ends with a hash of all traces");
+}
+
+#[test]
+fn replay_fails_while_the_bug_is_there_and_passes_after_the_fix() {
+    let folder = folder();
+    output(folder.path(), &["shrink", "fails.toml", "-o", "kept.toml"], 0);
+    assert_contains(&output(folder.path(), &["replay", "kept.toml"], 1), &["safety violation, as recorded"]);
+
+    let fixed = read(folder.path(), "kept.toml").replace("test-defects = [\"forgets-to-sync\"]\n", "");
+    write(folder.path(), "fixed.toml", &fixed);
+    assert_contains(&output(folder.path(), &["replay", "fixed.toml"], 0), &["not as recorded", "seeds fail"]);
+    output(folder.path(), &["shrink", "fixed.toml"], 3);
+    let unmeasured = fixed.split("[recorded.test]").next().expect("there is a first part");
+    write(folder.path(), "weak.toml", unmeasured);
+    assert_contains(&output(folder.path(), &["replay", "weak.toml"], 3), &["has no failure rate"]);
+    write(folder.path(), "weak.toml", &format!("{unmeasured}[recorded.test]\naccept-weak = true\n"));
+    output(folder.path(), &["replay", "weak.toml"], 0);
+
+    let unchecked = format!("without-checks = [\"no-lost-addition\"]\n{}", read(folder.path(), "kept.toml"));
+    write(folder.path(), "unchecked.toml", &unchecked);
+    assert_contains(&output(folder.path(), &["replay", "unchecked.toml"], 1), &["no-lost-addition"]);
+    output(folder.path(), &["replay", "--as-recorded", "passes.toml"], 2);
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn a_seed_whose_survey_fails_has_no_plan() {
 fn a_failed_survey_runs_in_the_place_of_the_plan() {
     let script = Script::new("bad-survey@2 bad-setup@1000");
     assert_contains(&script.output("run s --seeds 1..3 --out o", 3), &["\n3 runs: ", "the server does not start"]);
-    assert_contains(&script.output("replay o/faults-1000.toml", 0), &["as recorded"]);
+    assert_contains(&script.output("replay --as-recorded o/faults-1000.toml", 0), &["as recorded"]);
 
     let script = Script::new("bad-survey@2");
     assert_contains(&script.output("run s --seeds 1..3", 3), &["survey: the survey ran out of time"]);

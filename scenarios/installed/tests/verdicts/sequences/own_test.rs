@@ -152,7 +152,7 @@ impl Session {
             2 => self
                 .search("fuzz", &format!("fuzz system.toml {seeds} --no-shrink --corpus target/c{}", self.next_seed)),
             3 | 4 if is_unchanged => {
-                if self.run(&format!("replay {KEPT}")).0 != 0 {
+                if self.run(&format!("replay --as-recorded {KEPT}")).0 != 0 {
                     self.is_wrong("the plan does not repeat its run");
                 }
                 self.played.answers.push(("replay", Judged::Red));

@@ -198,7 +198,7 @@ impl Replayer<'_> {
         })?;
 
         for (trial, index) in trials.iter().zip(indexes) {
-            let is_accepted = trial.test.accepts_weak() && !trial.may_hide_failure();
+            let is_accepted = trial.test.accepts_weak && !trial.may_hide_failure();
             let progress = &mut progress[index];
             if progress.result == Some(ReplayResult::Gone)
                 && trial.conclusion() == Conclusion::ProvesNothing

@@ -25,7 +25,7 @@ const CHANGES_SHOWN: usize = 20;
 pub(super) struct ReplayedRun<'a> {
     /// The file from which the plan was read.
     pub file: &'a Path,
-    /// The plan that ran. It has a recorded outcome only if the run is compared with it.
+    /// The plan. It has a recorded outcome only if the run is compared with it.
     pub plan: &'a AnyPlan,
     /// The same plan as a regression test, with the conditions of its recorded failure.
     pub regression: &'a RegressionPlan,
@@ -83,7 +83,7 @@ impl ReplayedRun<'_> {
             .extend(obligations::impossible(&obligations::from_evidence(plan.system, evidence)).map(Obligation::line));
         text.push_str(&failure_text::summary_lines(&summary, "  "));
         if known::accepts(&plan.body.known_failures, plan, &done.result) {
-            text.push_str("  this is a known failure, so it does not fail the command\n");
+            text.push_str("  this is a known failure\n");
         }
         output::print(&(text + &regression.caveats(&done.result)));
     }
@@ -91,7 +91,7 @@ impl ReplayedRun<'_> {
     /// Returns the report lines about what changed since the plan was saved: the outcome, outdated parts of the plan's
     /// setup, and the host files that the run uses. If the inputs of a recorded violation changed, it suggests
     /// `confirm`.
-    fn change_lines(&self) -> String {
+    pub fn change_lines(&self) -> String {
         let Self { file, plan, differences, .. } = *self;
         let differences = differences.unwrap_or_default();
         let changed = plan.changed_files();

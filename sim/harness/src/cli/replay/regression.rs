@@ -95,12 +95,7 @@ pub fn report(
     }
     notes += &trial.aim_lines();
     let is_weak = |status| status == exit::PASSED && trial.conclusion() == Conclusion::ProvesNothing;
-    let status_for = |status| match replayed.differences {
-        // Whatever the other seeds do, the saved plan does not reproduce its failure.
-        Some(_) => exit::NOT_AS_RECORDED,
-        None if is_weak(status) && !test.accepts_weak() => exit::VOID,
-        None => status,
-    };
+    let status_for = |status| if is_weak(status) && !test.accepts_weak { exit::VOID } else { status };
 
     // The report of the plan's own run would mislead if the other seeds have another outcome.
     let has_own_pass = own_run.result.verdict.class == Class::Pass;
@@ -110,14 +105,14 @@ pub fn report(
         report_run(args, pool, replayed, &mut own_run)?;
     } else if !args.json {
         let file = inline(&replayed.file.to_string_lossy()).to_string();
-        let title = if has_passed {
-            format!("pass: {file}")
-        } else if replayed.differences.is_some() {
-            format!("not as recorded: {file}")
-        } else {
-            format!("{file}:")
+        let title = match (has_passed, replayed.differences) {
+            (true, None) => format!("pass: {file}"),
+            (true, Some(_)) => format!("pass, not as recorded: {file}"),
+            (false, None) => format!("{file}:"),
+            (false, Some(_)) => format!("not as recorded: {file}"),
         };
-        output::print(&format!("{title}\n{}", replayed.regression.difference_lines()));
+        let changes = if replayed.differences.is_some() { replayed.change_lines() } else { String::new() };
+        output::print(&format!("{title}\n{}{changes}", replayed.regression.difference_lines()));
     }
     // A failure at another event can have the plan's own seed.
     let is_seed_taken = runs.first_failure().is_some_and(|done| done.number == replayed.plan.seed);
@@ -156,16 +151,15 @@ pub fn report(
 
 /// Returns the line that says why this many `passes` do not rule out the bug, with the remedy.
 fn weakness_line(test: &RegressionTest, passes: u64) -> String {
+    let key = if test.accepts_weak { "" } else { ", or set `accept-weak = true` in its `[recorded.test]`" };
     let Some(rate) = test.rate() else {
-        return "the plan may be too weak, because it has no failure rate or was edited; `shrink` it on a build that \
-                has the bug\n"
-            .to_owned();
+        let remedy = "`shrink` it on a build that has the bug";
+        return format!("the plan may be too weak, because it has no failure rate or was edited; {remedy}{key}\n");
     };
     if passes >= test.passes_needed() {
         return "the test proves nothing, because a run at another event timed out; raise --run-timeout\n".to_owned();
     }
     let (passes, seeds) = (counted(passes, "seed"), rate.seeds);
-    let key = if test.accepts_weak() { "" } else { ", or set `accept-weak = true` in it" };
     format!(
         "the plan is too weak: it passes with {passes}, but only {} of {seeds} failed with the bug; \
          {WEAK_TEST_REMEDY}{key}\n",
