@@ -21,7 +21,6 @@ use crate::{
     any::AnyPlan,
     cases::TIMING_ASSUMPTIONS,
     failure::ReportedFailure,
-    notices,
     outcome::Outcome,
     plan::field::quote,
     text::{counted, inline},
@@ -116,39 +115,6 @@ pub fn unused_entries<'a>(entries: &'a [KnownEntry], hits: &BTreeMap<String, u64
     let is_used =
         |entry: &KnownEntry| entry.is_class() || hits.keys().any(|fingerprint| entry.matches_fingerprint(fingerprint));
     entries.iter().filter(|entry| !is_used(entry) && entry.text() != TIMING_ASSUMPTIONS).map(KnownEntry::text).collect()
-}
-
-/// Warns about each fingerprint that the entries accept only by the loose rules of release 0.5.0, because it may be a
-/// new bug. Those rules accept a test case by a mere prefix of its name, and a hanging case by an entry that does not
-/// mention a timeout.
-///
-/// The warnings go to standard error, so that they also appear with `--json`.
-pub fn warn_about_loose_matches<'a>(entries: &[KnownEntry], fingerprints: impl IntoIterator<Item = &'a String>) {
-    for fingerprint in fingerprints {
-        for warning in loose_match_warnings(entries, fingerprint) {
-            notices::note(&warning);
-        }
-    }
-}
-
-/// Returns a warning for each entry that matches the fingerprint only by the loose rules of release 0.5.0. Returns no
-/// warnings if any entry matches the fingerprint properly.
-fn loose_match_warnings(entries: &[KnownEntry], fingerprint: &str) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for entry in entries.iter().filter(|entry| entry.matches_fingerprint(fingerprint)) {
-        let Some(exact) = entry.exact_entry_if_loose(fingerprint) else { return Vec::new() };
-        let loose = quoted(entry.text());
-        let exact = quoted(&exact);
-        let accepted_case = if pattern::is_hang(fingerprint) {
-            "a case that hangs only by the rules of release 0.5.0"
-        } else {
-            "a case only by a prefix of its name"
-        };
-        warnings.push(format!(
-            "warning: the `known` entry {loose} accepts {accepted_case}; if that failure is known too, add {exact}"
-        ));
-    }
-    warnings
 }
 
 /// Whether known failures kept the runs from testing anything else: some occurred, and no run passed or found another

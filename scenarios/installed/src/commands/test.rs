@@ -158,7 +158,7 @@ impl Args {
     fn system_with_test(&self) -> Result<SystemFile, Refused> {
         let changes_test =
             !self.env.is_empty() || self.isolated || self.shuffle || self.results.is_some() || self.timeout.is_some();
-        let (base_text, directory, has_known_entries) = match self.system.as_deref().map(file::read).transpose()? {
+        let (base_text, directory) = match self.system.as_deref().map(file::read).transpose()? {
             Some(system) if system.test.is_some() && self.command.is_empty() && !changes_test => return Ok(system),
             Some(system) if system.test.is_some() => {
                 return Err(Refused(
@@ -169,12 +169,12 @@ impl Args {
             Some(_) if self.command.is_empty() => {
                 return Err(Refused("give the test command after `--`".to_owned()));
             }
-            Some(system) => (system.text.clone(), system.directory.clone(), !system.known.is_empty()),
-            None => (format!("[run]\ndate = {}", date::today()), ".".to_owned(), false),
+            Some(system) => (system.text.clone(), system.directory.clone()),
+            None => (format!("[run]\ndate = {}", date::today()), ".".to_owned()),
         };
 
         let project = Path::new(&directory).canonicalize().map_err(|error| Refused(format!("{directory}: {error}")))?;
-        let table = self.test_table(&project.to_string_lossy(), has_known_entries)?;
+        let table = self.test_table(&project.to_string_lossy())?;
         let text = format!("{}\n\n{}", base_text.trim_end(), table);
         SystemFile::parse(&text, &directory).map_err(|error| Refused(error.problem.to_string()))
     }
@@ -207,8 +207,8 @@ impl Args {
     }
 
     /// Returns the TOML text of the `[test]` and `[test.env]` tables for these arguments. `project` is the absolute
-    /// path of the project directory. `has_known_entries` says whether the system file lists `known` failures.
-    fn test_table(&self, project: &str, has_known_entries: bool) -> Result<String, Refused> {
+    /// path of the project directory.
+    fn test_table(&self, project: &str) -> Result<String, Refused> {
         let SplitCommand { assignments, words } = self.split_command();
         let command = if words.is_empty() {
             quoted(&self.command[0])
@@ -228,11 +228,6 @@ impl Args {
         }
         if let Some(pattern) = &self.results {
             text += &format!("results = {}\n", quoted(pattern));
-        }
-        // The `known` entries may have been written for release 0.5.0, unless the command uses `--results`, which that
-        // release did not have.
-        if has_known_entries && self.results.is_none() {
-            text += &format!("{} = true\n", test::OLD_KNOWN_RULES);
         }
         if self.system.is_none() {
             text += &format!("{} = true\n", test::VARY_TIME);

@@ -82,7 +82,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("test", "timeout", "`15m`", "the test's timeout, in simulated time; without servers, it starts again with each case"),
     ("test", "delay", "`300ms`", "the maximum delay of a thread or a sync, for a test without a system"),
     ("test", "vary-time", "`true` without `date`", "whether seeds start the clock of a test without servers up to a day after `date`"),
-    ("test", "old-known-rules", "`true` without `surroundings` and `results`", "whether `known` follows the rules of release 0.5.0, so that an entry may give the short name of a case or its beginning"),
+    ("test", "old-known-rules", "", "has no effect; stored files may contain it"),
     ("run", "time", "`30s`", "the length of the fault phase, at most 24 hours; plans whose steps wait for each other may take longer"),
     ("run", "date", "`2023-11-14T22:13:20Z`", "the initial time on all machines' clocks, such as `2026-05-31`"),
     ("run", "recovery", "`60s`", "how long programs may take to start, return their data, and accept a write"),

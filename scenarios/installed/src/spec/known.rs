@@ -5,10 +5,7 @@ use harness::{
     system::KnownEntry,
 };
 
-use super::{
-    settings::{read_list, read_pattern},
-    test::{self, Test},
-};
+use super::settings::{read_list, read_pattern};
 
 /// The entries of the `known` key.
 #[derive(Default)]
@@ -27,12 +24,12 @@ struct Item {
 }
 
 /// Parses the key. Each item is an entry, or a table with `note` and with `failure`, `resembles` or both.
-pub fn read(spot: Option<Spot<'_, '_>>, test: Option<&Test>) -> Result<KnownList, PlanError> {
+pub fn read(spot: Option<Spot<'_, '_>>) -> Result<KnownList, PlanError> {
     let mut list = KnownList::default();
     for Item { failures, similar, note } in read_list(spot, read_item)? {
-        let parse = |texts| test::parse_known_entries(test, texts).into_iter().map(|entry| entry.with_note(&note));
-        list.accepted.extend(parse(&failures));
-        list.hints.extend(parse(&similar));
+        let parse = |text: &String| KnownEntry::parse(text).with_note(&note);
+        list.accepted.extend(failures.iter().map(parse));
+        list.hints.extend(similar.iter().map(parse));
     }
     Ok(list)
 }

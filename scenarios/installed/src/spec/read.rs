@@ -168,7 +168,7 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
     };
 
     let node_kinds: Vec<&str> = nodes.iter().map(|node| node.kind.as_str()).collect();
-    let known = known::read(run_key("known"), test.as_ref())?;
+    let known = known::read(run_key("known"))?;
     let mut system = ParsedSystem {
         text: text.to_owned(),
         directory: directory.to_owned(),

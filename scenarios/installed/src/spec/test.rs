@@ -13,7 +13,6 @@ use harness::{
     Plan,
     called::word,
     plan::{Field as _, Fields, Knob, Nanos, PlanError, Problem, Spot},
-    system::KnownEntry,
 };
 use machine::kernel::delays::GROUPINGS;
 
@@ -33,10 +32,7 @@ pub const MACHINE: &str = "test";
 /// The environment variable that tells a test the path of its project directory.
 pub const PROJECT: &str = "PROJECT";
 
-/// The `[test]` key that makes `known` entries follow the matching rules of release 0.5.0.
-///
-/// `reenact test` sets it when it adds a `[test]` table to a system file that has `known` entries. Normally, a missing
-/// `surroundings` key shows that a file may have been written for that release, but the added table always has one.
+/// A `[test]` key that stored files contain, and that has no effect.
 pub const OLD_KNOWN_RULES: &str = "old-known-rules";
 
 /// The `[test]` key that lets seeds start the clock up to a day after `date`.
@@ -93,9 +89,6 @@ pub struct Test {
     /// Fingerprints of failures to ignore. A comparison with an unsimulated run showed that they are not the test's
     /// fault.
     pub baseline_differences: Vec<String>,
-    /// Whether `known` entries follow the rules of release 0.5.0, and so also match the short name of a test case, or a
-    /// prefix of its name.
-    pub has_old_known_rules: bool,
 }
 
 /// The environment in which a user's test runs, as selected by the `surroundings` key in `[test]`.
@@ -157,7 +150,7 @@ impl Test {
         let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
         let varies_time = table.optional(VARY_TIME)?.unwrap_or(run.is_none_or(|run| run.spot("date").is_none()));
         let env = read_env(&table)?;
-        let has_old_known_rules = table.optional(OLD_KNOWN_RULES)?.unwrap_or(mode == EnvironmentMode::Released);
+        table.optional::<bool>(OLD_KNOWN_RULES)?;
 
         Ok(Some(Self {
             command_line,
@@ -175,7 +168,6 @@ impl Test {
             shuffles: table.optional("shuffle")?.unwrap_or(false),
             rerun: Rerun::read(file)?,
             baseline_differences,
-            has_old_known_rules,
         }))
     }
 
@@ -235,18 +227,6 @@ fn reject_keys_requiring_nodes(file: &Fields<'_, '_>) -> Result<(), PlanError> {
     match stray_table.or(stray_run_key) {
         Some(spot) => Err(spot.error(Problem::Conflict(format!("`{}` needs a system; add a `[node]`", spot.key)))),
         None => Ok(()),
-    }
-}
-
-/// Parses the entries of the `known` key, which match failures that the user accepts. If `test` follows the rules of
-/// release 0.5.0, the entries also match what they did in that release, such as a prefix of a test case's name.
-pub fn parse_known_entries(test: Option<&Test>, entries: &[String]) -> Vec<KnownEntry> {
-    let entries = entries.iter().map(|text| KnownEntry::parse(text));
-    let Some(test) = test.filter(|test| test.has_old_known_rules) else { return entries.collect() };
-    if test.environment_mode == EnvironmentMode::Released {
-        entries.map(KnownEntry::with_old_rules).collect()
-    } else {
-        entries.map(KnownEntry::with_old_rules_for_short_names).collect()
     }
 }
 

@@ -70,6 +70,12 @@ pub fn identify(plan: &Plan<Installed>, result: &mut Outcome, run_control: RunCo
         result.hints.push(format!("An entry of `known` names a subtest, but this test reports none; {remedy}."));
     }
 
+    if let Some(entry) = plan.setup.known.iter().find_map(|entry| entry.with_whole_name(&result.verdict.fingerprint)) {
+        result
+            .hints
+            .push(format!("An entry of `known` gives only a part of this name. If it means this case, write {entry}."));
+    }
+
     let ingredients = cause::possible_causes(plan, result);
     for hint in &plan.setup.known_hints {
         let is_similar = !hint.causes_to_confirm(&result.verdict.fingerprint, &ingredients).is_empty();

@@ -158,17 +158,17 @@ fn in_a_released_table_neither_a_known_case_nor_a_removed_one_hides_a_failure() 
 }
 
 #[test]
-fn an_entry_of_a_released_table_may_end_in_a_word() {
-    let folder = project("");
-    let table = "[test]\ncommand = 'sh check.sh'\n[run]\nknown = ['test-passes/fails/test_sav']";
-    for (table, case, status) in [
-        (table, "test_save", 3),
-        (table, "test_sav_and_close", 3),
-        (&table.replace("[run]", "results = '-'\n[run]"), "test_save", 1),
-    ] {
-        folder.write("system.toml", table);
-        folder.write("check.sh", &format!("echo not ok 1 - {case}; exit 1"));
-        expect(folder.line("run system.toml --seed 1"), status, &[]);
+fn an_entry_accepts_only_a_whole_name() {
+    let folder = project("echo not ok 1 - test_save_all; exit 1");
+    let corrected = "write \"test-passes/fails/test_save_all\"";
+    for keys in ["", "old-known-rules = true", "results = '-'"] {
+        // Status 3 says that the only run ended in a known failure.
+        for (name, status) in [("test_save", 1), ("test_save_all", 3)] {
+            let known = format!("[run]\nknown = ['test-passes/fails/{name}']");
+            folder.write("system.toml", &format!("[test]\ncommand = 'sh check.sh'\n{keys}\n{known}"));
+            let (actual, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
+            assert_eq!((actual, crate::folder::one_line(&text).contains(corrected)), (status, status == 1), "{text}");
+        }
     }
 }
 

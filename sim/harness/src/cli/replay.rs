@@ -41,7 +41,6 @@ use crate::{
     error::Refused,
     exit,
     experiment::{Experiment, Rerun, Variant},
-    known,
     plan::Nanos,
     pool::{FinishedJob, Pool, interrupt},
     questions::{blame, cause_proof, diagnosis, regression_plan::RegressionPlan, regression_test::RegressionTest},
@@ -300,7 +299,6 @@ fn run_seeds(
             let show_inconclusive = true;
             runs.report(show_inconclusive)?;
         }
-        runs.warn_about_loose_matches();
         assessments.push(runs.assess());
     }
     Ok((Assessment::combined_status(&assessments), entries))
@@ -457,10 +455,6 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Fi
     if !args.json {
         replayed.print_headline(done);
     }
-
-    let known = &regression.plan.body.known_failures;
-    let accepted = known::accepts(known, &regression.plan, &done.result).then_some(&verdict.fingerprint);
-    known::warn_about_loose_matches(known, done.result.evidence.known_fingerprints().chain(accepted));
 
     if !args.bisect {
         // The run without faults never waits for a debugger, so it gets the ordinary timeout.

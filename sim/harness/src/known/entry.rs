@@ -5,18 +5,11 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{
-    CAUSE_SEPARATOR, fault, format_entry,
-    pattern::{Match, Pattern, Rules},
-};
+use super::{CAUSE_SEPARATOR, fault, format_entry, pattern::Pattern, quoted, suggested_entry};
 use crate::{text::inline, verdict::Class};
 
-/// In a corpus, this prefix marks a `known` entry that also matches by the looser rules of release 0.5.0.
-const OLD_RULES_PREFIX: &str = "**";
-
-/// In a corpus, this prefix marks a `known` entry that applies the looser rules of release 0.5.0 only to the short
-/// names of test cases, that is, names without their package, module or suite.
-const SHORT_NAMES_PREFIX: &str = "old rules for short names: ";
+/// Stored corpora have entries with these prefixes, which do not affect what they match.
+const IGNORED_PREFIXES: [&str; 2] = ["**", "old rules for short names: "];
 
 /// This prefix marks a `known` entry that must equal the whole fingerprint, and in which `*` is no wildcard.
 pub(super) const EXACT_PREFIX: &str = "==";
@@ -37,9 +30,6 @@ pub struct KnownEntry {
     stored: String,
     /// The parsed condition that a failure must meet.
     matcher: Matcher,
-    /// Whether the looser rules of release 0.5.0 also apply, under which a test case matches by its short name or by a
-    /// prefix of its name.
-    rules: Rules,
 }
 
 /// The condition that a failure must meet for a [`KnownEntry`] to accept it.
@@ -73,13 +63,7 @@ impl KnownEntry {
         }
 
         let after_prefix = |prefix| stored.strip_prefix(prefix).filter(|text| !text.trim().is_empty());
-        let (text, rules) = if let Some(text) = after_prefix(OLD_RULES_PREFIX) {
-            (text, Rules::Old)
-        } else if let Some(text) = after_prefix(SHORT_NAMES_PREFIX) {
-            (text, Rules::OldForShortNames)
-        } else {
-            (stored, Rules::Current)
-        };
+        let text = IGNORED_PREFIXES.into_iter().find_map(after_prefix).unwrap_or(stored);
 
         let mut interpretations = interpret(text, Pattern::parse);
         let exact_text = text.strip_prefix(EXACT_PREFIX);
@@ -91,7 +75,6 @@ impl KnownEntry {
             text: exact_text.unwrap_or(text).to_owned(),
             stored: stored.to_owned(),
             matcher: Matcher::Fingerprint(interpretations),
-            rules,
         }
     }
 
@@ -101,37 +84,13 @@ impl KnownEntry {
         let text = format_entry(fingerprint, &cause);
         let interpretation = Interpretation { pattern: Pattern::Exact(fingerprint.to_owned()), cause };
         let stored = format!("{EXACT_PREFIX}{text}");
-        Self { text, stored, matcher: Matcher::Fingerprint(vec![interpretation]), rules: Rules::Current }
+        Self { text, stored, matcher: Matcher::Fingerprint(vec![interpretation]) }
     }
 
     /// Returns an entry that accepts every failure of a verdict class.
     pub(crate) fn class(class: Class) -> Self {
         let text = format!("{CLASS_PREFIX}{class}");
-        Self { stored: text.clone(), text, matcher: Matcher::Class(class), rules: Rules::Current }
-    }
-
-    /// Extends the entry to everything that it matched in release 0.5.0, such as a test case whose name merely starts
-    /// with the given one.
-    #[must_use]
-    pub fn with_old_rules(self) -> Self {
-        self.with_rules(Rules::Old, OLD_RULES_PREFIX)
-    }
-
-    /// Extends the entry to everything that it matched in release 0.5.0, for a test whose case names include their
-    /// package, module or suite. That release saw only the names without these parts, so only such short names can
-    /// match by prefix.
-    #[must_use]
-    pub fn with_old_rules_for_short_names(self) -> Self {
-        self.with_rules(Rules::OldForShortNames, SHORT_NAMES_PREFIX)
-    }
-
-    /// Switches the entry to looser matching rules, and marks its stored form with `prefix`. Blank entries, entries for
-    /// a class, and entries that already have looser rules are returned unchanged.
-    fn with_rules(self, rules: Rules, prefix: &str) -> Self {
-        if self.rules != Rules::Current || self.is_class() || self.text.trim().is_empty() {
-            return self;
-        }
-        Self { stored: format!("{prefix}{}", self.stored), rules, ..self }
+        Self { stored: text.clone(), text, matcher: Matcher::Class(class) }
     }
 
     /// Returns the entry as it is shown to the user.
@@ -162,7 +121,7 @@ impl KnownEntry {
     /// accepts the failure if control runs confirm all parts of one list.
     pub fn causes_to_confirm(&self, fingerprint: &str, ingredients: &[String]) -> Vec<Vec<String>> {
         let mut alternatives = Vec::new();
-        for (interpretation, _) in self.matching_interpretations(fingerprint) {
+        for interpretation in self.matching_interpretations(fingerprint) {
             let (to_confirm, others): (Vec<String>, Vec<String>) =
                 interpretation.cause.iter().cloned().partition(|part| fault::needs_control(part));
             if others.iter().all(|wanted| has_ingredient(ingredients, wanted)) {
@@ -175,7 +134,7 @@ impl KnownEntry {
     /// Whether the entry's pattern matches a fingerprint, and its cause requires no fault that is aimed at an event.
     pub(super) fn matches_without_aimed_fault(&self, fingerprint: &str) -> bool {
         self.matching_interpretations(fingerprint)
-            .any(|(interpretation, _)| !interpretation.cause.iter().any(|part| fault::is_aimed(part)))
+            .any(|interpretation| !interpretation.cause.iter().any(|part| fault::is_aimed(part)))
     }
 
     /// Whether the entry accepts a violation with this class and fingerprint, in a run with these ingredients (step
@@ -185,7 +144,7 @@ impl KnownEntry {
             return accepted_class == class;
         }
         self.matching_interpretations(fingerprint)
-            .any(|(interpretation, _)| interpretation.cause.iter().all(|wanted| has_ingredient(ingredients, wanted)))
+            .any(|interpretation| interpretation.cause.iter().all(|wanted| has_ingredient(ingredients, wanted)))
     }
 
     /// Whether the entry's pattern matches a fingerprint, ignoring any `when` clause. An entry for a whole class has no
@@ -196,7 +155,7 @@ impl KnownEntry {
 
     /// Whether the entry matches a fingerprint without a `when` clause, and so accepts it in every run.
     pub(super) fn always_accepts(&self, fingerprint: &str) -> bool {
-        self.matching_interpretations(fingerprint).any(|(interpretation, _)| interpretation.cause.is_empty())
+        self.matching_interpretations(fingerprint).any(|interpretation| interpretation.cause.is_empty())
     }
 
     /// Whether the entry accepts a whole verdict class, as `--known liveness` does.
@@ -209,20 +168,16 @@ impl KnownEntry {
         self.interpretations().iter().any(|interpretation| !interpretation.cause.is_empty())
     }
 
-    /// If this entry matches a test case's fingerprint only by the loose rules of release 0.5.0, returns the text of an
-    /// entry that would match it properly.
-    pub(super) fn exact_entry_if_loose(&self, fingerprint: &str) -> Option<String> {
-        let (interpretation, _) = self.matching_interpretations(fingerprint).next()?;
-        let is_loose = self.matching_interpretations(fingerprint).all(|(_, closeness)| closeness == Match::Loose);
-        is_loose.then(|| format_entry(fingerprint, &interpretation.cause))
+    /// If the entry gives only a part of the name of this failed test case, returns the entry with the whole name, as a
+    /// TOML string.
+    pub fn with_whole_name(&self, fingerprint: &str) -> Option<String> {
+        let partial = self.interpretations().iter().find(|reading| reading.pattern.names_part_of_case(fingerprint))?;
+        Some(quoted(&suggested_entry(fingerprint, &partial.cause)))
     }
 
-    /// Returns each way of reading the entry in which its pattern matches a fingerprint, and how closely it matches.
-    fn matching_interpretations(&self, fingerprint: &str) -> impl Iterator<Item = (&Interpretation, Match)> {
-        self.interpretations().iter().filter_map(move |interpretation| {
-            let closeness = interpretation.pattern.match_fingerprint(fingerprint, self.rules)?;
-            Some((interpretation, closeness))
-        })
+    /// Returns each way of reading the entry in which its pattern matches a fingerprint.
+    fn matching_interpretations(&self, fingerprint: &str) -> impl Iterator<Item = &Interpretation> {
+        self.interpretations().iter().filter(move |interpretation| interpretation.pattern.matches(fingerprint))
     }
 
     /// Returns all ways to split the entry into a pattern and a cause. An entry for a whole class has none.

@@ -1,4 +1,4 @@
-//! Tests which failures a `known` entry accepts, under the current rules and those of release 0.5.0.
+//! Tests which failures a `known` entry accepts.
 
 use super::*;
 
@@ -10,11 +10,6 @@ fn case_fingerprint(name: &str) -> String {
 /// Whether a `known` entry tolerates a failure of the test case `name`.
 fn accepts_case(entry: KnownEntry, name: &str) -> bool {
     is_known(&[entry], Class::Safety, &case_fingerprint(name), &[])
-}
-
-/// Returns an entry for a failing test case that also matches by the rules of release 0.5.0.
-fn old_entry(name: &str) -> KnownEntry {
-    KnownEntry::parse(&case_fingerprint(name)).with_old_rules()
 }
 
 #[test]
@@ -52,16 +47,16 @@ fn entries_for_a_whole_fingerprint_or_a_class_match_nothing_else() {
 }
 
 #[test]
-fn entries_stored_by_release_0_6_0_keep_their_meaning_and_text() {
+fn entries_stored_by_release_0_6_0_keep_their_text() {
     let stored = r#"["==a/late when lose","every failure of the class crash","**test-passes/fails/sav","==1==ERROR"]"#;
     let entries: Vec<KnownEntry> = serde_json::from_str(stored).unwrap();
     assert_eq!(serde_json::to_string(&entries).unwrap(), stored);
-    let built =
-        [KnownEntry::exact("a/late", vec!["lose".to_owned()]), KnownEntry::class(Class::Crash), old_entry("sav")];
-    assert_eq!(entries[..3], built);
+    let built = [KnownEntry::exact("a/late", vec!["lose".to_owned()]), KnownEntry::class(Class::Crash)];
+    assert_eq!(entries[..2], built);
     let accepts = |class, fingerprint: &str| is_known(&entries, class, fingerprint, &["lose".to_owned()]);
     assert!(accepts(Class::Liveness, "a/late") && !accepts(Class::Liveness, "a/later") && accepts(Class::Crash, "b"));
-    assert!(accepts(Class::Safety, &case_fingerprint("save")) && accepts(Class::Safety, "alarm: ==1==ERROR: overflow"));
+    assert_eq!(["sav", "save"].map(|name| accepts(Class::Safety, &case_fingerprint(name))), [true, false]);
+    assert!(accepts(Class::Safety, "alarm: ==1==ERROR: overflow"));
 }
 
 #[test]
@@ -80,93 +75,20 @@ fn test_case_entry_matches_only_whole_names() {
     assert!(accepts("a.js > GET /a", "a.js > GET /a > empty") && !accepts("a.js > GET /a", "a.js > GET /a/:id"));
     let names = ["t/a.py::save[1]", "t/a.py::save_all"];
     assert_eq!(names.map(|name| accepts_case(KnownEntry::parse("a.py::save"), name)), [true, false]);
-    assert!(accepts("exit: cannot", "exit: cannot open") && accepts_case(KnownEntry::parse("save"), "save_and_close"));
-}
-
-#[test]
-fn old_entry_matches_the_short_name_from_each_runner() {
-    for (entry, name) in [
-        ("test_total", "tests.test_cart.Cart.test_total"),
-        ("TestTotal", "example.com/shop/cart.TestTotal"),
-        ("TestTotal", "example.com/shop/cart.TestTotal/empty"),
-        ("TestTotal/v1.2", "cart.TestTotal/v1.2"),
-        ("tests::total", "shop tests::total"),
-        ("total", "shop::cart total"),
-        ("adds it up", "test/cart.js > cart > adds it up"),
-    ] {
-        assert!(accepts_case(old_entry(entry), name), "{entry} for {name}");
-        assert!(accepts_case(KnownEntry::parse(&format!("fails/{entry}")).with_old_rules(), name), "{entry}");
-        assert_eq!(old_entry(entry).exact_entry_if_loose(&case_fingerprint(name)), None, "{entry} for {name}");
+    assert!(accepts("exit: cannot", "exit: cannot open"));
+    for entry in ["save", "fails/save", "old rules for short names: test-passes/fails/save"] {
+        assert_eq!(["save", "save_all"].map(|name| accepts_case(KnownEntry::parse(entry), name)), [true, false]);
     }
-    for (entry, name) in [
-        ("test_total", "test_cart.py::test_total"),
-        ("total", "cart.Cart.test_total"),
-        ("total", "shop tests::total"),
-        ("up", "test/cart.js > adds it up"),
-        ("total", "exit: cannot open cart.total"),
-    ] {
-        assert!(!accepts_case(old_entry(entry), name), "{entry} for {name}");
-    }
-    assert!(!is_known(&[old_entry("test_total")], Class::Safety, "test-passes/hangs/cart.Cart.test_total", &[]));
+    assert!(accepts_case(KnownEntry::parse("test-passes/fails"), "save"));
 }
 
 #[test]
-fn only_an_old_entry_for_a_timeout_accepts_a_case_that_hangs() {
-    let accepts = |entry, fingerprint| is_known(&[entry], Class::Safety, fingerprint, &[]);
-    assert!(accepts(old_entry("timeout"), "test-passes/hangs/cart.test_total"));
-    assert!(!accepts(old_entry("timeout"), "test-passes/crashes/cart.test_total"));
-    assert!(!accepts(KnownEntry::parse(&case_fingerprint("timeout")), "test-passes/hangs/cart.test_total"));
-}
-
-#[test]
-fn old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry() {
-    for (entry, name) in [("save", "save_all"), ("sav", "save"), ("saves", "saves it"), ("save", "cart.save_all")] {
-        assert!(accepts_case(old_entry(entry), name), "{entry} for {name}");
-        assert_eq!(old_entry(entry).exact_entry_if_loose(&case_fingerprint(name)), Some(case_fingerprint(name)));
-    }
-    assert_eq!(
-        old_entry("save when kill").exact_entry_if_loose(&case_fingerprint("save_all")),
-        Some(case_fingerprint("save_all when kill"))
-    );
-    let count = |entries: &[KnownEntry]| loose_match_warnings(entries, &case_fingerprint("save_all")).len();
-    assert_eq!(count(&[old_entry("save"), old_entry("other")]), 1);
-    assert_eq!(
-        [
-            count(&[old_entry("save*")]),
-            count(&[old_entry("save_")]),
-            count(&[old_entry("save"), old_entry("save_all")])
-        ],
-        [0; 3]
-    );
-    assert_eq!(unused_entries(&[old_entry("save")], &BTreeMap::new()), [case_fingerprint("save")]);
-}
-
-#[test]
-fn prefix_of_a_full_name_matches_only_if_release_0_5_0_used_that_name() {
-    let entry = |name: &str| KnownEntry::parse(&case_fingerprint(name)).with_old_rules_for_short_names();
-    for (pattern, name, is_accepted) in [
-        ("cart.Cart.test_save", "cart.Cart.test_save", true),
-        ("cart.Cart.test_save", "cart.Cart.test_save_all", false),
-        ("shop tests::save", "shop tests::save_all", false),
-        ("cart.js > saves", "cart.js > saves all", false),
-        ("test_save", "cart.Cart.test_save_all", true),
-        ("cart.py::test_save", "cart.py::test_save_all", true),
-    ] {
-        assert_eq!(accepts_case(entry(pattern), name), is_accepted, "{pattern} for {name}");
-        let stored = serde_json::to_string(&entry(pattern)).unwrap();
-        assert_eq!(accepts_case(serde_json::from_str(&stored).unwrap(), name), is_accepted, "{stored} for {name}");
-    }
-}
-
-#[test]
-fn old_entry_that_accepts_a_hang_without_naming_a_timeout_gets_a_warning() {
-    let hang = "test-passes/hangs/cart.test_total";
-    assert_eq!(old_entry("*").exact_entry_if_loose(hang).as_deref(), Some(hang));
-    let count = |entry| loose_match_warnings(&[entry], hang).len();
-    assert_eq!(
-        [old_entry("*"), old_entry("timeout"), KnownEntry::parse("test-passes/*").with_old_rules()].map(count),
-        [1, 0, 0]
-    );
+fn an_entry_with_a_part_of_the_name_is_corrected() {
+    let corrected =
+        |entry| KnownEntry::parse(&case_fingerprint(entry)).with_whole_name(&case_fingerprint("cart.save_all"));
+    assert_eq!(corrected("save_all").as_deref(), Some("\"test-passes/fails/cart.save_all\""));
+    assert_eq!(corrected("cart.save when kill").as_deref(), Some("\"test-passes/fails/cart.save_all when kill\""));
+    assert_eq!([corrected("load"), corrected("cart.save_all when kill")], [None, None]);
 }
 
 #[test]

@@ -84,7 +84,7 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("test", &["results"], Coverage::Exempt("a run without the results of a case proves nothing, and fails as such")),
     ("test", &["delay"], SHAPES_PLANS),
     ("test", &["vary-time"], PLAIN_SETTING),
-    ("test", &["old-known-rules"], Coverage::Exempt("the summary names each failure that `known` has accepted")),
+    ("test", &["old-known-rules"], Coverage::Exempt("it has no effect")),
     ("run", &["faults"], Coverage::Declared(ObligationKind::Fault, "[run]\nfaults = ['disk-full']")),
     ("run", &["rollback"], Coverage::Declared(ObligationKind::Rollback, "upgrade = 'new'\n[run]\nrollback = true")),
     ("run", &["template"], Coverage::AddedByRun(ObligationKind::Command)),

@@ -80,7 +80,7 @@ impl ChangeContext<'_> {
             ["shell" | "baseline", ..] => true,
             // The plan keeps its order of cases in a knob, and its case must still run and pass.
             ["rerun", ..] | ["test", "shuffle"] => true,
-            // Like `known` itself, this cannot hide the failure unnoticed.
+            // This key has no effect.
             ["test", test::OLD_KNOWN_RULES] => true,
             // The plan keeps its start time in a knob.
             ["test", test::VARY_TIME] => true,

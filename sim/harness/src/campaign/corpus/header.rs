@@ -79,14 +79,6 @@ impl Identity {
         format!("{:016x}", super::stable_hash(&json))
     }
 
-    /// Returns the campaign's `known` entries with the matching rules of the release that ran it. Releases up to 0.5.0
-    /// matched the names of test cases more loosely.
-    pub fn known_with_original_rules(&self) -> Vec<KnownEntry> {
-        // Releases 0.3.0 to 0.5.0 all reported this version.
-        let has_old_rules = self.build.split(' ').next() == Some("0.3.0");
-        self.known.iter().cloned().map(|entry| if has_old_rules { entry.with_old_rules() } else { entry }).collect()
-    }
-
     /// Finds the system that the campaign tests. Earlier releases did not record the system's name. For their corpora,
     /// this finds the system whose scenario for random plans has the name in `source`.
     pub fn system(&self, systems: Systems) -> Option<&'static AnySystem> {

@@ -199,7 +199,7 @@ fn classify(
     let record = &failure.record;
     let exists = still_exists(failure, current);
     let may_exist = exists || seeds_with_fingerprint(failure, current) > 0;
-    if may_exist && record.is_known(&current.campaign.identity.known_with_original_rules()) {
+    if may_exist && record.is_known(&current.campaign.identity.known) {
         return Status::Known;
     }
     if exists {

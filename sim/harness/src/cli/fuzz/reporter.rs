@@ -212,10 +212,8 @@ impl Reporter {
         }
     }
 
-    /// Prints the results at the end of the campaign, after any warnings about `known` entries that matched only by the
-    /// looser rules of release 0.5.0.
+    /// Prints the results at the end of the campaign.
     pub fn final_report(&self, report: &FinalReport<'_>, shard: Shard) {
-        known::warn_about_loose_matches(report.known, report.totals.known.keys());
         if self.is_json {
             self.print_json(&report.to_json(shard));
         } else if self.is_verbose || report.status == exit::VOID {

@@ -145,7 +145,6 @@ pub fn report(
         runs.report(!is_typical)?;
         output::print(&notes);
     }
-    runs.warn_about_loose_matches();
     Ok((assessment, entry))
 }
 

@@ -159,12 +159,6 @@ impl SeedRuns {
         Ok(())
     }
 
-    /// Warns about each known failure in these runs that an entry of `known` matches only loosely, such as by a prefix
-    /// of a test case's name, because it may be a new bug.
-    pub fn warn_about_loose_matches(&self) {
-        known::warn_about_loose_matches(&self.regression.plan.body.known_failures, self.totals.known.keys());
-    }
-
     /// Records a finished run, whose job number must be its seed. A result that tests a fix must first go through
     /// [`RegressionPlan::validate_pass`].
     pub fn add(&mut self, done: FinishedJob) {

@@ -43,7 +43,6 @@ pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Resul
     } else {
         print_text(jobs, &summary, &table);
     }
-    known::warn_about_loose_matches(&summary.known_entries, known_failure_counts(jobs, &summary).keys());
 
     let CiCases { reported, junit_only } = ci_cases(jobs, &summary);
     // Explaining a failure can take long, so the user may have interrupted after the status was computed.
