@@ -21,6 +21,7 @@ mod cases;
 mod junit;
 mod lines;
 mod nesting;
+mod pipes;
 pub mod python_frames;
 mod report;
 mod results;
@@ -305,16 +306,17 @@ impl Runner {
     }
 
     /// Returns the user's test command, extended with the options, variables and shell code that collect the result of
-    /// each case. A `[test]` table from an earlier release, which lacks the `surroundings` key, keeps its command
-    /// unchanged.
+    /// each case. A `[test]` table from an earlier release, which lacks the `surroundings` key, gets none of them.
+    /// In either case, a pipeline fails if any of its commands does.
     pub fn instrumented_command(test: &Test) -> String {
+        let line = pipes::command_line(test);
         if test.environment_mode == EnvironmentMode::Released {
-            return test.command_line.clone();
+            return line;
         }
 
         let (runner, index) = Self::detect(test);
         let command = match (runner.options)(&test.command_words) {
-            "" => test.command_line.clone(),
+            "" => line,
             options => format!(
                 "{} {options} {}",
                 shell_join(&test.command_words[..=index]),

@@ -60,9 +60,21 @@ fn the_output_names_a_case_that_passed_only_on_a_retry() {
 }
 
 #[test]
-fn a_runner_that_fails_behind_a_pipe_leaves_no_verdict() {
+fn a_command_that_fails_silently_before_a_pipe_fails_the_test() {
+    for keys in ["", "surroundings = 'shell'"] {
+        for (command, status) in [("(echo a; exit 1) | tail -n 1", 1), ("yes | head -n 1", 0)] {
+            for command in [format!("'{command}'"), format!("['bash', '-e', '-c', '{command}']")] {
+                let folder = Folder::new(&format!("[test]\ncommand = {command}\n{keys}"));
+                expect(folder.line("run system.toml --seed 1"), status, &[]);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_runner_whose_status_is_lost_leaves_no_verdict() {
     for (command, status, sign) in [
-        ("sh runner 1 | cat", 3, NoVerdict("test-results")),
+        ("(sh runner 1 | cat)", 3, NoVerdict("test-results")),
         ("sh runner 0 | cat", 0, Passed(1)),
         ("sh runner 1 || true", 3, NoVerdict("test-results")),
         ("sh runner 1; cat events > $REENACT_RESULTS/cases", 3, NoVerdict("test-results")),
@@ -79,7 +91,7 @@ fn a_runner_that_fails_behind_a_pipe_leaves_no_verdict() {
 #[test]
 fn a_table_without_surroundings_does_not_lose_the_failure_of_a_runner() {
     for (failures, status, sign) in [(1, 3, NoVerdict("test-results")), (0, 0, Passed(1))] {
-        let folder = Folder::new(&format!("[test]\ncommand = 'sh runner {failures} | cat'\n"));
+        let folder = Folder::new(&format!("[test]\ncommand = 'sh runner {failures} || true'\n"));
         folder.write("runner", RUNNER);
         expect(folder.line("run system.toml --seed 1"), status, &[sign]);
     }
