@@ -374,7 +374,7 @@ class Event(NamedTuple):
 
 
 def events() -> Iterator[Event]:
-    """Yields the events of the run in order. Call `check` on each one that the rule applies to."""
+    """Yields all events of the run in order, on every call. Call `check` on each one that the rule applies to."""
     import atexit
     import sys
 
@@ -382,8 +382,34 @@ def events() -> Iterator[Event]:
         sys.stdout.flush()
         os.write(_OUTPUT, f"\n{len(_checked_events)}\n".encode())
 
-    atexit.register(report)
-    return (Event(**json.loads(line)) for line in sys.stdin.buffer)
+    def parse(line: bytes) -> Event:
+        event = json.loads(line)
+        if event["fields"] is None:
+            event["fields"] = _InvalidFields(event["text"])
+        return Event(**event)
+
+    global _event_lines
+    if _event_lines is None:
+        atexit.register(report)
+        _event_lines = sys.stdin.buffer.readlines()
+    return map(parse, _event_lines)
+
+
+class _InvalidFields(Mapping[str, Any]):
+    """Stands for the fields of a line that is not valid JSON. An empty dictionary would let a rule miss the line."""
+
+    def __init__(self, line: str) -> None:
+        self.error = ValueError(f"this line is not valid JSON, so correct it or skip it by its `text`: {line}")
+
+    def __getitem__(self, key: str) -> Any:
+        raise self.error
+
+    def __iter__(self) -> Iterator[str]:
+        raise self.error
+
+    def __len__(self) -> int:
+        raise self.error
 
 
 _checked_events: set[int] = set()
+_event_lines: list[bytes] | None = None

@@ -79,6 +79,19 @@ fn the_python_module_reads_the_events() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
+fn a_second_loop_or_an_unusual_json_line_hides_no_event() {
+    let folder = folder();
+    let first_loop = "import reenact\nfor event in reenact.events(): event.check(True)\n";
+    folder.write("leaders.py", &format!("{first_loop}{PYTHON}"));
+    folder.write("server.sh", &SERVER.replace(r#"\"INFO\""#, "NaN"));
+    folder.expect(&system("", "python3 leaders.py"), KILL, 0, Met(&["invariant", "one-leader"]));
+    folder.expect(&system("yes", "python3 leaders.py"), KILL, 1, Quotes("db-1 has led the term"));
+    folder.write("server.sh", &SERVER.replace(r#"\"INFO\""#, "INFO"));
+    folder.expect(&system("yes", "python3 leaders.py"), KILL, 3, NoVerdict("invariant-works"));
+}
+
+#[test]
 fn a_command_that_crashes_hangs_or_matches_nothing_gives_no_pass() {
     let folder = folder();
     for command in ["echo 3; exit 1", "kill -SEGV $$", "sleep 1d", "true", "echo fine", "echo 9999 no; exit 99"] {

@@ -2,7 +2,7 @@
 //!
 //! The recorder's events would not do: they cut long lines and details short, and lack the faults.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeSet, fmt::Write as _};
 
 use harness::{Body, event::SimulatorEvent};
 use serde_json::{Map, Value, json};
@@ -27,8 +27,10 @@ pub struct FeedEvent {
     kind: &'static str,
     /// The log line, or else a sentence about the event.
     pub text: String,
-    /// A JSON object.
+    /// A JSON object, or `null` for a log line that is invalid JSON.
     fields: String,
+    /// Whether a log line ends in the middle of a JSON object.
+    is_cut_off: bool,
 }
 
 impl EventFeed {
@@ -46,14 +48,12 @@ impl EventFeed {
             return;
         }
         let text = without_colours(line);
-        let mut fields = match text.trim_start().starts_with('{').then(|| text.parse()) {
-            Some(Ok(Value::Object(fields))) => fields,
-            _ => Map::new(),
-        };
-        if let Some(Value::Object(nested)) = fields.get("fields").cloned() {
-            fields.extend(nested);
-        }
-        self.add(Some(host), at_ns, "log", text, &Value::Object(fields));
+        let looks_like_json =
+            text.trim_start().strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"'));
+        let parsed = if looks_like_json { parse_fields(&text) } else { Ok(Map::new()) };
+        let is_cut_off = parsed.as_ref().is_err_and(serde_json::Error::is_eof);
+        let fields = parsed.map_or(Value::Null, Value::Object).to_string();
+        self.events.push(FeedEvent { at_ns, host: Some(host), kind: "log", text, fields, is_cut_off });
     }
 
     /// Adds an event that a program sent through an SDK.
@@ -115,7 +115,7 @@ impl EventFeed {
     }
 
     fn add(&mut self, host: Option<usize>, at_ns: u64, kind: &'static str, text: String, fields: &Value) {
-        self.events.push(FeedEvent { at_ns, host, kind, text, fields: fields.to_string() });
+        self.events.push(FeedEvent { at_ns, host, kind, text, fields: fields.to_string(), is_cut_off: false });
     }
 
     /// Returns all events in the order of their times, and collects no more.
@@ -123,8 +123,44 @@ impl EventFeed {
         self.is_open = false;
         let mut events = std::mem::take(&mut self.events);
         events.sort_by_key(|event| event.at_ns);
+
+        // A kill can cut off a program's last line. That line was never logged in full, so it just has no fields.
+        let mut prints_again = BTreeSet::new();
+        for event in events.iter_mut().rev() {
+            if event.kind == "process-started" {
+                prints_again.remove(&event.host);
+            } else if event.kind == "log" && prints_again.insert(event.host) && event.is_cut_off {
+                event.fields = json!({}).to_string();
+            }
+        }
         events
     }
+}
+
+/// Parses a JSON line. The fields that `tracing` nests under `fields` are copied to the top.
+fn parse_fields(line: &str) -> serde_json::Result<Map<String, Value>> {
+    let mut fields: Map<String, Value> =
+        serde_json::from_str(line).or_else(|_| serde_json::from_str(&quote_special_numbers(line)))?;
+    if let Some(Value::Object(nested)) = fields.get("fields").cloned() {
+        fields.extend(nested);
+    }
+    Ok(fields)
+}
+
+/// Turns `NaN`, `Infinity` and `-Infinity` into strings. Python writes them as numbers, which JSON does not allow.
+fn quote_special_numbers(mut rest: &str) -> String {
+    let (mut quoted, mut is_in_string, mut is_escaped) = (String::new(), false, false);
+    while let Some(character) = rest.chars().next() {
+        let special = ["NaN", "Infinity", "-Infinity"].into_iter().find(|word| !is_in_string && rest.starts_with(word));
+        match special {
+            Some(word) => quoted.extend(["\"", word, "\""]),
+            None => quoted.push(character),
+        }
+        is_in_string ^= character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
+        rest = &rest[special.map_or(character.len_utf8(), str::len)..];
+    }
+    quoted
 }
 
 impl FeedEvent {
@@ -144,7 +180,7 @@ impl FeedEvent {
 pub fn to_json_lines(events: &[FeedEvent], machine_names: &[String], began_ns: u64) -> String {
     let machines: Vec<String> = machine_names.iter().map(|name| Value::from(name.as_str()).to_string()).collect();
     let mut lines = String::new();
-    for (number, FeedEvent { at_ns, host, kind, text, fields }) in (1_u64..).zip(events) {
+    for (number, FeedEvent { at_ns, host, kind, text, fields, .. }) in (1_u64..).zip(events) {
         let time = (*at_ns as f64 - began_ns as f64) / 1e9;
         let machine = host.map_or("null", |host| &machines[host]);
         let text = Value::from(text.as_str());
@@ -155,4 +191,24 @@ pub fn to_json_lines(events: &[FeedEvent], machine_names: &[String], began_ns: u
         .expect("a String takes every write");
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_json_line_keeps_its_fields_or_is_marked_as_invalid() {
+        let lines = [
+            (r#"{"a": NaN, "b": "\" NaN", "c": [-Infinity]}"#, r#"{"a":"NaN","b":"\" NaN","c":["-Infinity"]}"#),
+            ("{worker 1} starts", "{}"),
+            (r#"{"a": nil}"#, "null"),
+            (r#"{"a": "in the middle"#, "null"),
+            (r#"{"a": "at the end"#, "{}"),
+        ];
+        let mut feed = super::EventFeed::new(true);
+        for (line, _) in lines {
+            feed.add_log_line(0, 0, line);
+        }
+        let fields: Vec<String> = feed.close().into_iter().map(|event| event.fields).collect();
+        assert_eq!(fields, lines.map(|(_, fields)| fields));
+    }
 }
