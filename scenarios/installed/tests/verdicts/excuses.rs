@@ -172,6 +172,25 @@ fn the_short_summary_quotes_each_distinct_excused_message_once() {
 }
 
 #[test]
+fn neither_a_full_disk_nor_restart_excuses_corruption_or_a_failed_assertion() {
+    let full = "{ at = '1s', do = 'disk-full', node = 'db', for = '500ms' }";
+    for (message, status) in [
+        ("FATAL: the journal is corrupt", 1),
+        ("ASSERT failed in the journal", 1),
+        ("FATAL: cannot write corrupt.log, stopping to avoid data corruption", 0),
+    ] {
+        let server = format!(
+            "[ -e old ] && exec sleep 1d; touch old; while echo a > file; do sleep 0.1; done 2>&-; \
+             echo {message}; exit 1"
+        );
+        for restart in ["never", "always"] {
+            let system = format!("[node.db]\ncommand = '{server}'\nready = 'true'\nrestart = '{restart}'\n{RUN}");
+            expect(replay(&system, full), status, &[if status == 0 { Excuse(&[]) } else { Cause("journal") }]);
+        }
+    }
+}
+
+#[test]
 fn an_alarm_about_an_injected_disk_error_fails_with_advice() {
     let full = "{ at = '1s', do = 'disk-full', node = 'db', for = '500ms' }";
     let advice = Is("/plans/0/runs/0/evidence/notices/0/term/0", "injected-alarm");

@@ -83,7 +83,8 @@ impl Servers {
         manner: ExitManner,
         reason: &str,
     ) -> Option<ExcuseReason<'static>> {
-        if self.is_due_to_disk_fault(context, node, reason) {
+        let is_broken = calls::reports_broken_state(reason);
+        if !is_broken && self.is_due_to_disk_fault(context, node, reason) {
             return Some(ExcuseReason::DiskError);
         }
 
@@ -121,7 +122,7 @@ impl Servers {
             ExitManner::InjectedException => is_recent,
             ExitManner::OtherException => false,
         };
-        is_explained.then_some(ExcuseReason::FailedCall(Excused::Ends))
+        (is_explained && !is_broken).then_some(ExcuseReason::FailedCall(Excused::Ends))
     }
 
     /// Whether a disk fault explains why a server has just exited or crashed. The fault must have made a system call

@@ -237,6 +237,7 @@ impl Servers {
         self.by_node[node].has_exited_successfully = status.success();
         let termination = describe_exit(context, node, status, reason.as_deref(), report.as_ref());
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
+        let is_broken = calls::reports_broken_state(full_reason);
         let manner = if report.is_none() && reason.is_some() {
             ExitManner::Clean
         } else {
@@ -249,6 +250,7 @@ impl Servers {
             self.excuse_exit(context, node, status, manner, full_reason);
         }
         if manner == ExitManner::Clean
+            && !is_broken
             && !calls::reports_unintended_crash(&short_reason)
             && !context.core.is_excused(node, Excused::Ends)
         {
@@ -256,8 +258,11 @@ impl Servers {
         }
         let is_excused = context.core.is_excused(node, Excused::Ends);
 
-        // Even if the exit is excused, a panic that no injected error explains fails the run at its end.
-        if is_excused && has_crashed && !is_damaged && self.injected_cause(context, node, manner, full_reason).is_none()
+        // Even if the exit is excused, corruption or a panic that no injected error explains fails the run at its end.
+        if is_excused
+            && (has_crashed || is_broken)
+            && !is_damaged
+            && self.injected_cause(context, node, manner, full_reason).is_none()
         {
             let now_ns = context.core.now_ns();
             self.withhold(context.core, node, Sign::Exit, now_ns, termination.clone());

@@ -56,7 +56,7 @@ impl Servers {
     fn is_panic_excused(&self, context: &mut ExitContext<'_, '_>, node: usize, message: &str) -> bool {
         let may_lack_thread =
             !self.is_up(node) || self.by_node[node].tolerated_panic_start == Some(context.core.start_count(node));
-        let has_lost_peer = log_tail::names_network_error(message) && !calls::reports_unintended_crash(message);
+        let has_lost_peer = log_tail::names_network_error(message) && !calls::reports_unintended_crash(message) && !calls::reports_broken_state(message);
         let is_damaged = context.core.is_excused(node, Excused::Silence);
         may_lack_thread && is_follow_up(message)
             || has_lost_peer
