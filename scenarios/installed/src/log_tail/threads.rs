@@ -10,8 +10,12 @@ use super::{
 pub enum ThreadFailure {
     /// A Rust panic. `location` has the form `src/main.rs:3:5`.
     Panic { location: String, message: String },
-    /// The line that names an exception in another runtime.
+    /// The type and message of an uncaught exception in Java, Python or Ruby.
     Exception(String),
+    /// A declared cause of the last Java exception.
+    Cause(String),
+    /// A line about a panic that was recovered, or that may be another program's.
+    Mention(String),
 }
 
 /// Finds the failures of threads in a server's log, one line at a time. Each variant says what it expects next.
@@ -23,6 +27,8 @@ pub enum ThreadFailureParser {
     PanicMessage(String),
     /// The line that names a Python or Ruby exception, which may follow a traceback.
     Exception,
+    /// The frames and causes of a Java exception.
+    JavaTrace,
 }
 
 impl ThreadFailureParser {
@@ -45,13 +51,28 @@ impl ThreadFailureParser {
                 *self = Self::Exception;
             }
             Self::Exception => return exception(text),
-            // The death of the JVM's main thread is reported with the exit that follows it.
-            Self::Headline if text.starts_with("Exception in thread \"main\"") => {}
-            Self::Headline if text.starts_with("Exception in thread \"") || text.contains("http: panic serving ") => {
-                return exception(text);
+            Self::JavaTrace if is_indented(text) || text.starts_with("Caused by: ") => {
+                *self = Self::JavaTrace;
+                return text.strip_prefix("Caused by: ").map(|cause| ThreadFailure::Cause(cause.to_owned()));
             }
-            Self::Headline if announces_exception(text) => *self = Self::Exception,
-            Self::Headline => {}
+            Self::Headline | Self::JavaTrace => return self.begin_exception(text),
+        }
+        None
+    }
+
+    /// Parses a line that may start the report of an exception.
+    fn begin_exception(&mut self, line: &str) -> Option<ThreadFailure> {
+        match line.strip_prefix("Exception in thread \"").and_then(|rest| rest.split_once("\" ")) {
+            // The death of the JVM's main thread is reported with the exit that follows it.
+            Some(("main", _)) => {}
+            Some((_, error)) => {
+                let failure = exception(error)?;
+                *self = Self::JavaTrace;
+                return Some(failure);
+            }
+            None if line.contains("http: panic serving ") => return Some(ThreadFailure::Mention(line.to_owned())),
+            None if announces_exception(line) => *self = Self::Exception,
+            None => {}
         }
         None
     }
@@ -70,7 +91,7 @@ impl ThreadFailureParser {
                 Some(ThreadFailure::Panic { location: location.to_owned(), message: message.to_owned() })
             }
             // A line in any other format may just quote the panic of another program.
-            None => exception(line),
+            None => Some(ThreadFailure::Mention(line.to_owned())),
         }
     }
 }

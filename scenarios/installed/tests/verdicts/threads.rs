@@ -56,13 +56,25 @@ fn a_thread_may_give_up_on_an_injected_error_or_a_lost_peer() {
 }
 
 #[test]
-fn the_summary_quotes_exceptions_in_other_runtimes() {
-    let python =
-        "Exception in thread a:\nTraceback (most recent call last):\n  File \"a\", line 9, in b\nKeyError: k\n";
-    let java = "Exception in thread \"sync\" java.lang.Error\n";
-    for (report, message) in [(python, "KeyError: k"), (java, java.trim())] {
-        expect(replay("true", report, "", KILL), 0, &[notice(message)]);
+fn an_uncaught_exception_fails_unless_its_thread_lost_a_peer() {
+    let python = "Exception in thread a:\nTraceback (most recent call last):\n  File \"a\", line 9, in b\nERROR\n";
+    let java = "Exception in thread \"sync\" ERROR\n\tat a.B.run(B.java:3)\n";
+    let ruby = "#<Thread:0x1 a.rb:1 run> terminated with exception (report_on_exception is true):\nERROR\n";
+    let refused = "java.net.ConnectException: Connection refused";
+    for (report, bug, lost_peer) in [
+        (python, "KeyError: term", "ConnectionResetError: by peer"),
+        (java, "java.lang.IllegalStateException: no term", refused),
+        (ruby, "a.rb:1:in 'save': no term (KeyError)", "a.rb:1:in 'read': end of file reached (EOFError)"),
+    ] {
+        let signs = [Fingerprint("programs-go-on/panicked/db: "), Sign::Cause("term")];
+        expect(replay("true", &report.replace("ERROR", bug), "", KILL), 1, &signs);
+        expect(replay("true", &report.replace("ERROR", lost_peer), "", KILL), 0, &[Passed(1)]);
     }
+    let wrapped = java.replace("ERROR", "java.lang.RuntimeException: no term");
+    let excused = format!("{wrapped}Caused by: {refused}\n");
+    expect(replay("true", &excused, "", KILL), 0, &[notice(refused)]);
+    expect(replay("true", &(wrapped.clone() + &excused), "", KILL), 1, &[Sign::Cause("term")]);
+    expect(replay("true", &wrapped, "'no term'", KILL), 0, &[Passed(1)]);
 }
 
 #[test]

@@ -9,7 +9,6 @@ use machine::cluster::{CallAttempt, HostId};
 use super::programs::{Owner, Programs};
 use crate::{
     facts::Fact,
-    log_tail::CrashReport,
     run::core::{Core, NoEffect, Phase},
     spec::calls::{self, CALLS_FACT},
 };
@@ -199,10 +198,10 @@ pub fn names_disk_fault(core: &mut Core<'_>, node: usize, line: &str) -> bool {
 }
 
 /// Whether an uncaught exception, or one of its declared causes, is an error that steps inject into system calls.
-pub fn is_injected_exception(report: &CrashReport) -> bool {
+pub fn is_injected_exception(error: &str, with_causes: &str) -> bool {
     // Only the type shows a failed assertion, because the message may contain any file name.
-    let exception_type = report.error().split(": ").next().unwrap_or_default();
-    let text = report.errors_and_causes().to_lowercase();
+    let exception_type = error.split(": ").next().unwrap_or_default();
+    let text = with_causes.to_lowercase();
     let mut phrases = INJECTED_ERROR_PHRASES.iter().chain(&TRANSLATED_ERROR_PHRASES);
     phrases.any(|phrase| text.contains(phrase)) && !reports_unintended_crash(exception_type)
 }
@@ -210,11 +209,13 @@ pub fn is_injected_exception(report: &CrashReport) -> bool {
 /// Whether log text reports corruption or a failed assertion, which only a `damage` step excuses. A path or an option
 /// with such a word does not count, and neither does `to avoid corruption`.
 pub fn reports_broken_state(text: &str) -> bool {
-    const ASSERTIONS: [&str; 5] = ["assertion fail", "assertion `", "assertionerror", "assert fail", "failed assertion"];
+    const ASSERTIONS: [&str; 5] =
+        ["assertion fail", "assertion `", "assertionerror", "assert fail", "failed assertion"];
     const DENIALS: [&str; 9] = ["no", "not", "0", "without", "avoid", "prevent", "for", "possible", "possibly"];
 
     let text = text.to_lowercase();
-    let words: Vec<&str> = text.split_whitespace().map(|word| word.trim_matches(|c: char| !c.is_alphanumeric())).collect();
+    let words: Vec<&str> =
+        text.split_whitespace().map(|word| word.trim_matches(|c: char| !c.is_alphanumeric())).collect();
     let names_corruption = |(index, word): (usize, &&str)| {
         let is_type = word.contains("corrupt") && (word.ends_with("exception") || word.ends_with("error"));
         // A noun can follow the denial, as in `to prevent data corruption`.

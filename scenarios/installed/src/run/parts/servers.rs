@@ -133,6 +133,8 @@ struct Server {
     tolerated_panic_start: Option<u32>,
     /// The node's start count when a panic of one of its threads was last withheld.
     withheld_panic_start: Option<u32>,
+    /// The fingerprint site of the last uncaught exception in a thread, if one of its causes may still excuse it.
+    excusable_exception: Option<String>,
     /// The exits that the node's `restart` key allowed.
     allowed_exits: AllowedExits,
     /// The part of the fingerprint that identifies the server's latest failure.

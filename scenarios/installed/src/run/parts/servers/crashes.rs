@@ -32,7 +32,7 @@ pub struct Termination {
     reason: Option<String>,
     /// All that the log says about it, by which other signs of the same failure are recognised.
     pub log_lines: Vec<String>,
-    /// If only one thread ended, the place of its panic, such as `src/log.rs:3:5`.
+    /// If only one thread ended, the place of its panic, such as `src/log.rs:3:5`. An exception has an empty one.
     pub panic_location: Option<String>,
     /// The part of the fingerprint that tells this exit from others. It omits details that vary between runs.
     pub site: String,
@@ -74,6 +74,12 @@ impl Termination {
         let summary = log_tail::display_line(&format!("a thread panicked at {location}: {message}"));
         let panic_location = Some(location.to_owned());
         Self { summary, site, log_lines: vec![message.to_owned()], panic_location, ..Self::default() }
+    }
+
+    /// Describes the uncaught exception of one thread. `site` is the end of its fingerprint.
+    pub fn thread_exception(site: String, error: &str) -> Self {
+        let summary = log_tail::display_line(&format!("a thread did not catch {error}"));
+        Self { summary, ..Self::thread_panic(site, "", error) }
     }
 
     /// Adds a line that the server logged about this failure.

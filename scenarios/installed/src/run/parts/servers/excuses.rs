@@ -37,7 +37,9 @@ impl ExitManner {
     /// Classifies an exit that was not clean by the crash report in the server's log, if there is one.
     pub fn of_crash(report: Option<&CrashReport>) -> Self {
         match report.filter(|report| report.is_exception() && !report.gives_up()) {
-            Some(report) if calls::is_injected_exception(report) => Self::InjectedException,
+            Some(report) if calls::is_injected_exception(report.error(), &report.errors_and_causes()) => {
+                Self::InjectedException
+            }
             Some(_) => Self::OtherException,
             None => Self::Crash,
         }

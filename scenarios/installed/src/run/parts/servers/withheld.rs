@@ -22,7 +22,7 @@ const QUOTED_CHARS_MIN: usize = 8;
 /// How the run learned of a failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Sign {
-    /// The log has the panic of one thread.
+    /// The log has the panic or the uncaught exception of one thread.
     Panic,
     /// The handler of a crash signal never returned.
     CaughtSignal,
@@ -58,6 +58,16 @@ impl WithheldFailures {
         }
     }
 
+    pub fn contains(&self, termination: &Termination) -> bool {
+        self.seen.contains(&(termination.site.clone(), termination.panic_location.clone()))
+    }
+
+    /// Drops the failure of a thread that has turned out to be excused.
+    pub fn remove(&mut self, site: &str) {
+        self.failures.retain(|failure| failure.sign != Sign::Panic || failure.termination.site != site);
+        self.seen.retain(|(other, location)| location.is_none() || other != site);
+    }
+
     pub fn set_reported(&mut self, failure: ServerFailure) {
         self.reported = Some(failure);
     }
@@ -81,6 +91,7 @@ impl ServerFailure {
     pub fn is_quoted_in(&self, node: usize, text: &str) -> bool {
         // Many panics have the same message, such as that of `unwrap`.
         if let Some(location) = &self.termination.panic_location
+            && !location.is_empty()
             && text.contains(".rs:")
         {
             return node == self.node && text.contains(location);
