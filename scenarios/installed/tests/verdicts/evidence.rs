@@ -255,3 +255,12 @@ fn python_must_not_give_0_for_a_lease_that_is_held() {
         folder.expect(&workloads::system("lease", "", Some("python3 -S lease.py")), CLOCK, status, sign);
     }
 }
+
+#[test]
+fn the_short_summary_lists_every_gap() {
+    let node = |name| format!("[node.{name}]\ncommand = 'exec sleep 1d'\nready = 'true'\n");
+    let run = "[run]\ntime = '1s'\nfaults = []\nalarms = ['oops']\n";
+    let folder = Folder::new(&(["a", "b", "c"].map(node).concat() + run));
+    let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
+    assert!(status == 0 && ["`a`", "`b`", "`c`"].iter().all(|name| text.contains(name)), "{text}");
+}

@@ -12,9 +12,6 @@ use crate::{
     verdict::Class,
 };
 
-/// The maximum number of "not checked" lines in the short summary. The last one counts the rest.
-const NOT_CHECKED_LINES_MAX: usize = 2;
-
 /// The maximum number of items that the "not tested yet" line names. These are obligations: things that the system file
 /// declares, and that at least one run must exercise.
 const UNMET_SHOWN: usize = 3;
@@ -49,8 +46,7 @@ pub(crate) fn notice_lines(system: &AnySystem, evidence: &Evidence) -> String {
     text
 }
 
-/// Returns a "not checked" line for each of the first [`NOT_CHECKED_LINES_MAX`] things that the runs were unable to
-/// check, in alphabetical order.
+/// Returns a "not checked" line for each thing that the runs were unable to check, in alphabetical order.
 fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
     let mut gaps = Vec::new();
     for (row, _) in evidence.rows() {
@@ -59,18 +55,7 @@ fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
         }
     }
     gaps.sort();
-
-    let omitted = gaps.len().saturating_sub(NOT_CHECKED_LINES_MAX);
-    let mut text = String::new();
-    for (number, gap) in (1..).zip(&gaps).take(NOT_CHECKED_LINES_MAX) {
-        let suffix = if number == NOT_CHECKED_LINES_MAX && omitted > 0 {
-            format!("; and {omitted} more")
-        } else {
-            String::new()
-        };
-        text += &format!("not checked: {gap}{suffix}\n");
-    }
-    text
+    gaps.iter().flat_map(|gap| ["not checked: ", gap, "\n"]).collect()
 }
 
 /// Returns the "not tested yet" line, which names the parts of the system file (`obligations`) that no run exercised.
