@@ -68,6 +68,13 @@ fn a_state_that_fails_only_because_the_clock_has_gone_on_is_no_failure() {
 }
 
 #[test]
+fn a_lost_key_that_the_rerun_does_not_confirm_is_no_pass() {
+    let start = "[ -e born ] || date +%s > born; [ $(($(date +%s) - $(cat born))) -lt 5 ] || rm log";
+    let system = format!("[node.db]\ncommand = '{start}; exec /here/keeper serve log'\n{CLIENT}");
+    folder().expect(&system, SWEEP, 3, Class("inconclusive"));
+}
+
+#[test]
 fn random_plans_have_sweeps() {
     let folder = Folder::new(&format!("{SERVER}{CLIENT}faults = ['power-loss']\n"));
     let run = || folder.line("run system.toml --seed 4");

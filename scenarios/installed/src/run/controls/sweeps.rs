@@ -9,6 +9,7 @@ use harness::{
     Outcome, Plan,
     evidence::Row,
     plan::{Nanos, Step, When},
+    verdict::{Class, Verdict},
 };
 
 use crate::spec::{
@@ -54,7 +55,8 @@ impl SweptPowerLoss {
 
 /// Confirms a failure that a `sweep` step found by rewinding the disks. It reruns the plan with an ordinary power loss
 /// at the time of `suspect`, and returns that run's result, which replaces the original one. If the failure does not
-/// recur, the result records that the sweep was left unfinished.
+/// recur, wrong data leaves the run without a verdict. Any other failure only leaves the sweep unfinished, because
+/// clocks that were not rewound can keep a server from starting.
 ///
 /// `run_power_loss` runs the plan with the given power loss instead of its sweeps.
 pub fn confirm_suspect(suspect: &SweptPowerLoss, run_power_loss: impl Fn(&SweptPowerLoss) -> Outcome) -> Outcome {
@@ -67,13 +69,21 @@ pub fn confirm_suspect(suspect: &SweptPowerLoss, run_power_loss: impl Fn(&SweptP
         result = run_power_loss(&power_loss);
     }
 
+    let machines = power_loss.only.as_deref().unwrap_or("every machine");
+    let at = Nanos(power_loss.at_ns);
     if result.verdict.class.is_violation() {
-        let machines = power_loss.only.as_deref().unwrap_or("every machine");
-        let at = Nanos(power_loss.at_ns);
         result.append_to_message(&format!("the sweep has found this with a power loss of {machines} at {at}"));
     } else {
         result.stats.idle_steps.clear();
         result.evidence.set(Row::Gap(CoverageGap::UnfinishedSweep.into()), 1);
+        if suspect.has_wrong_data {
+            let detail = format!(
+                "a sweep found wrong data after a power loss of {machines} at {at}, but a rerun with that power loss \
+                 did not; if the data depends on the time, add `sweeps` to `without` in [run]"
+            );
+            let Verdict { step, time_ns, trace, .. } = result.verdict;
+            result.set_verdict(Verdict::new(Class::Inconclusive, "sweep", detail, step, time_ns, trace));
+        }
     }
     result
 }

@@ -56,6 +56,9 @@ pub struct SweptPowerLoss {
     pub members: Vec<String>,
     /// The name of the only node that lost power. With `None`, all of them did.
     pub only: Option<String>,
+    /// Whether the servers answered afterwards, but not with the acknowledged writes.
+    #[serde(default)]
+    pub has_wrong_data: bool,
 }
 
 impl Sweep {

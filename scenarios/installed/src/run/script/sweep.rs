@@ -30,6 +30,16 @@ const FIRST_CHECK_DELAY: Nanos = Nanos::millis(100);
 /// step tests.
 const CHECK_DELAY_MAX: Nanos = Nanos::secs(2);
 
+/// How the system recovered from one power loss.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Recovery {
+    Complete,
+    /// The servers answered, but not with the acknowledged writes.
+    WrongData,
+    /// A server crashed or did not answer.
+    Failed,
+}
+
 /// Tests a power loss at every crash point that the plan's `sweep` steps chose. Returns the first power loss from which
 /// the system does not recover, or `None` if it survives them all. Call this only after the run's other checks have
 /// passed, because it replaces the disks.
@@ -51,14 +61,15 @@ pub fn check_all(world: &mut World<'_>) -> Result<Option<SweptPowerLoss>, Stop> 
 
         for &at_ns in &sweep.power_losses_ns {
             survivor_choice += 1;
-            match survives_power_loss(world, &sweep, at_ns, survivor_choice) {
-                Ok(true) => world.count_passed_crash_point(),
-                Ok(false) | Err(Stop::Violated | Stop::NeedsControl(_)) => {
+            match try_power_loss(world, &sweep, at_ns, survivor_choice) {
+                Ok(Recovery::Complete) => world.count_passed_crash_point(),
+                result @ (Ok(_) | Err(Stop::Violated | Stop::NeedsControl(_))) => {
                     return Ok(Some(SweptPowerLoss {
                         at_ns: at_ns - world.core().faults_began_ns(),
                         draw: survivor_choice,
                         members: sweep.members.iter().map(|member| world.machine_name(member.node)).collect(),
                         only: sweep.only_node.map(|node| world.machine_name(node)),
+                        has_wrong_data: matches!(result, Ok(Recovery::WrongData)),
                     }));
                 }
                 Err(stop) => return Err(stop),
@@ -70,12 +81,12 @@ pub fn check_all(world: &mut World<'_>) -> Result<Option<SweptPowerLoss>, Stop> 
 
 /// Rewinds all disks to what a power loss at `at_ns` could have left, and restarts the servers. Returns whether they
 /// recover with all the writes that were acknowledged by then. `survivor_choice` selects the surviving unsynced writes.
-fn survives_power_loss(
+fn try_power_loss(
     world: &mut World<'_>,
     sweep: &SweepSnapshot,
     at_ns: u64,
     survivor_choice: u64,
-) -> Result<bool, Stop> {
+) -> Result<Recovery, Stop> {
     world.cancel_all_starts();
     for member in &sweep.members {
         // If the sweep names one node, the others are only killed, and keep their unsynced writes.
@@ -96,16 +107,17 @@ fn survives_power_loss(
         let earlier_ledger = ledger.as_of(at_ns);
         std::mem::replace(ledger, earlier_ledger)
     });
-    let result = recovers_in_time(world);
+    let result = await_recovery(world);
     world.recorder().with_state(|ledger| *ledger = current_ledger);
     result
 }
 
-/// Whether all servers become ready and return the acknowledged writes within the `recovery` timeout.
-fn recovers_in_time(world: &mut World<'_>) -> Result<bool, Stop> {
+/// Waits until all servers are ready and return the acknowledged writes, for at most the `recovery` timeout.
+fn await_recovery(world: &mut World<'_>) -> Result<Recovery, Stop> {
     let deadline_ns = world.deadline_after(world.system().limits.recovery);
     let mut delay = FIRST_CHECK_DELAY;
     let mut comparisons = PendingComparisons::begin(world, ComparisonPurpose::Sweep);
+    let mut recovery = Recovery::Failed;
     while world.now_ns() < deadline_ns {
         world.run_for(delay)?;
         delay = CHECK_DELAY_MAX.min(Nanos(2 * delay.0));
@@ -113,10 +125,10 @@ fn recovers_in_time(world: &mut World<'_>) -> Result<bool, Stop> {
             continue;
         }
         match comparisons.compare(world)? {
-            Agreement::Right => return Ok(true),
-            Agreement::Wrong => return Ok(false),
-            Agreement::Lagging => {}
+            Agreement::Right => return Ok(Recovery::Complete),
+            Agreement::Wrong => return Ok(Recovery::WrongData),
+            Agreement::Lagging => recovery = Recovery::WrongData,
         }
     }
-    Ok(false)
+    Ok(recovery)
 }
