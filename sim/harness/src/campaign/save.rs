@@ -68,7 +68,8 @@ impl FailureFiles {
 /// Writes the plan, reports and disk snapshot of a failed run to `out_dir`, and creates that directory if necessary.
 /// `build` identifies this build of Reenact, and is recorded in the plan.
 ///
-/// The files are named after the plan's scenario, seed and defects, so running the same plan again overwrites them.
+/// The files are named after the plan's scenario, seed and defects. They replace only those of the same failure of the
+/// same system. If another failure has the name, they get a number, as in `faults-7.2.toml`.
 pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &str) -> anyhow::Result<FailureFiles> {
     let FinishedJob { result, history, blame, .. } = done;
     let backend = plan.system.backend;
@@ -78,7 +79,14 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
     // A recording run, which only observes the system to aim faults, can have the placeholder scenario `hand-written`.
     // That would be a misleading file name.
     let name = if plan.is_recording && plan.scenario == HAND_WRITTEN { "recording" } else { &plan.scenario };
-    let stem = format!("{name}-{}{defects}", plan.seed);
+    let _lock = DirectoryLock::acquire(out_dir);
+    let usual_stem = format!("{name}-{}{defects}", plan.seed);
+    let mut stem = usual_stem.clone();
+    let mut number = 1;
+    while names_another_failure(out_dir, &stem, plan, result) {
+        number += 1;
+        stem = format!("{usual_stem}.{number}");
+    }
     let file = |extension: &str| out_dir.join(format!("{stem}.{extension}"));
     let page = history.as_ref().map(|_| file("html"));
     let state =
@@ -117,6 +125,48 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
         state.replace_with(path);
     }
     Ok(files)
+}
+
+/// Whether the files with this `stem` belong to another failure, or to another system. If the user has moved the plan
+/// away, a plan that was derived from it decides.
+fn names_another_failure(directory: &Path, stem: &str, plan: &AnyPlan, result: &Outcome) -> bool {
+    let stems = [stem, &format!("{stem}.shrunk"), &format!("{CUT_PREFIX}{stem}"), &format!("{WHOLE_PREFIX}{stem}")];
+    let mut paths = stems.into_iter().map(|stem| directory.join(format!("{stem}.toml")));
+    let Some(path) = paths.find(|path| path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0)) else {
+        return false;
+    };
+    // A file of another kind shows that the directory is a mistake, which the caller reports.
+    if OutputKind::Plan.require_replaceable(&path).is_err() {
+        return false;
+    }
+
+    let typed = &plan.system.typed;
+    let Some(saved) = text_files::read(&path).ok().and_then(|text| typed.parse(plan.system, &text).ok()) else {
+        return true;
+    };
+    let is_same_failure = saved.recorded.as_ref().is_some_and(|recorded| {
+        recorded.class == result.verdict.class && recorded.fingerprint == result.verdict.fingerprint
+    });
+    !is_same_failure || typed.identity(&saved) != typed.identity(plan)
+}
+
+/// Keeps two commands from choosing the same name in a directory.
+struct DirectoryLock(File);
+
+impl DirectoryLock {
+    /// Returns `None` on a file system that cannot lock directories, where the failure must still be saved.
+    fn acquire(directory: &Path) -> Option<Self> {
+        let file = File::open(directory).ok()?;
+        file.lock().ok()?;
+        Some(Self(file))
+    }
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        // Closing is not enough, because a forked child may share the descriptor.
+        let _ = self.0.unlock();
+    }
 }
 
 /// The beginning of the name of a cut plan that is saved beside its original.

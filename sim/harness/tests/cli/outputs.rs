@@ -82,6 +82,27 @@ fn files_with_derived_names_replace_no_file_of_another_kind() {
 }
 
 #[test]
+fn a_failure_replaces_only_the_same_failure_of_the_same_system() {
+    let script = Script::new("loses");
+    script.write("other", "loses too");
+    let run = |system: &str, name: &str| {
+        assert_contains(&script.output(&format!("run {system} --seed 1 --out o"), 1), &[&format!("o/{name}.toml")]);
+        [".toml", ".txt", ".html"].map(|extension| script.read(&format!("o/{name}{extension}")))
+    };
+    let first = run("s", "faults-1");
+    let second = run("other", "faults-1.2");
+    assert_ne!(first[0], second[0]);
+    assert_eq!([script.read("o/faults-1.toml"), script.read("o/faults-1.txt"), script.read("o/faults-1.html")], first);
+    assert_eq!(run("s", "faults-1"), first);
+    assert_eq!(run("other", "faults-1.2"), second);
+
+    let another_failure = first[0].replace("\nfingerprint = \"", "\nfingerprint = \"another ");
+    script.write("o/faults-1.toml", &another_failure);
+    run("s", "faults-1.3");
+    assert_eq!(script.read("o/faults-1.toml"), another_failure);
+}
+
+#[test]
 fn the_cut_and_whole_plans_may_accompany_their_original() {
     let script = Script::new("loses-after-fault");
     script.output("run s --seeds 1..2 --out .", 1);
