@@ -18,7 +18,7 @@ inputs:
     description: Packages of Ubuntu with the programs of the system, with spaces between them
     default: ""
   command:
-    description: "`run`, or `fuzz` for a campaign. `fuzz` needs a system file, and has no effect with `test`."
+    description: "`run`, or `fuzz` for a campaign. `fuzz` needs a system file, and is refused with `test`."
     default: run
   options:
     description: >-
@@ -28,8 +28,7 @@ inputs:
   archive:
     description: >-
       The URL of an archive with Reenact. By default, the action uses the published archive of its version. If there is
-      none, it builds Reenact from its own checkout, and caches the result. Without Rust, it downloads the latest
-      release.
+      none, it builds Reenact from its own checkout, and caches the result.
     default: ""
   artifact:
     description: >-
@@ -61,7 +60,6 @@ runs:
       shell: bash
       env:
         FILE: ${{ steps.source.outputs.file }}
-        REPOSITORY: ${{ github.action_repository || github.repository }}
       run: bash "$GITHUB_ACTION_PATH/ci/github/archive.sh" build "$FILE"
     # `actions/cache` saves only after a successful job, so a job that finds a bug would build again each time.
     - name: Save the build

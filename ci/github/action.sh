@@ -27,8 +27,8 @@ test=${TEST:-}
 test=${test%"${test##*[![:space:]]}"}
 [ -n "${SYSTEM:-}$test" ] || refuse "the action has nothing to run; give it the input \`system\` or \`test\`"
 if [ -n "$test" ] && [[ ! ${COMMAND:-run} =~ ^(run|test)$ ]]; then
-    echo "::warning::\`command: $COMMAND\` has no effect with \`test\`, so the action runs \`reenact test\`; save the" \
-        "output of \`reenact test --print -- COMMAND\` in your repository, and pass that file as \`system\`"
+    refuse "\`command: $COMMAND\` does not work with \`test\`; save the output of" \
+        "\`reenact test --print -- COMMAND\` in your repository, and pass that file as \`system\`"
 fi
 
 folder=$(mktemp --directory --tmpdir="$RUNNER_TEMP")

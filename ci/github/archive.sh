@@ -3,7 +3,7 @@
 #
 # `archive.sh locate` sets the step's output `url`. If no release is published, it also sets `file`, the path of the
 # archive to build, and `key`, its name in the cache. `archive.sh build FILE` builds it from this checkout, and
-# sets the output `built`. On a runner without Rust, it downloads the latest release instead.
+# sets the output `built`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 archive=reenact-x86_64-unknown-linux-gnu.tgz
@@ -27,8 +27,9 @@ build() {
     # A job can use the action twice, and may not be allowed to save to the cache.
     [ ! -f "$1" ] || return 0
     if ! command -v cargo >/dev/null; then
-        download_latest "$1"
-        return
+        echo "cargo is missing, so the action cannot build the pinned commit; install Rust, pin a release, or set" \
+            "the input \`archive\`" >&2
+        exit 2
     fi
     # The job's settings are meant for the user's project. RUSTFLAGS would replace the flags in .cargo/config.toml.
     unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET RUSTUP_TOOLCHAIN
@@ -38,18 +39,6 @@ build() {
     mv "$1.part" "$1"
     rm --recursive --force "$target"
     echo built=true >>"${GITHUB_OUTPUT:-/dev/null}"
-}
-
-# The release may differ from this checkout, so it must not be cached under the checkout's key.
-download_latest() {
-    local url=$GITHUB_SERVER_URL/$REPOSITORY/releases/latest/download/$archive
-    local remedy="install Rust, or set the input \`archive\`"
-    if ! curl --fail --silent --show-error --location --output "$1.part" "$url"; then
-        echo "cargo is missing, and the action cannot download $url; $remedy" >&2
-        exit 2
-    fi
-    mv "$1.part" "$1"
-    echo "::warning::cargo is missing, so the action uses the latest release instead of the pinned commit; $remedy"
 }
 
 case ${1:-} in

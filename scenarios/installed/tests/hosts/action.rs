@@ -49,12 +49,12 @@ fn the_action_runs_a_test_like_a_step_and_splits_options_without_expanding_them(
     assert_contains(&output, &[&format!("failures={}/target/reenact\n", place.work().display())]);
     assert_eq!(action("run", r"a\b c\ d \' \\ 'e\f'", "pytest", 0), r"<test><a\b><c d><'><\><e\f><--><pytest>");
     assert_contains(&action("run", r"--env A=it's b\c", "pytest", 0), &[r"<test><--env><A=it's><b\c><--><pytest>"]);
-    assert_contains(&action("fuzz", "", "pytest", 0), &["::warning::", "<test><--><pytest>"]);
+    assert_contains(&action("fuzz", "", "pytest", 2), &["reenact test --print"]);
 }
 
 #[test]
 #[ignore = "slow: it needs curl"]
-fn without_rust_the_action_downloads_the_latest_release_and_does_not_cache_it() {
+fn without_rust_the_action_takes_no_release_for_the_pinned_commit() {
     let place = with_release();
     // The host may have cargo in `/usr/bin`.
     succeed(
@@ -63,14 +63,12 @@ fn without_rust_the_action_downloads_the_latest_release_and_does_not_cache_it() 
             .current_dir(place.work()),
     );
     let file = place.root().join("archive.tgz");
-    let build = |repository: &str, status: i32| {
-        let mut build = script(&place, "archive.sh");
-        build.env("PATH", place.work().join("bin")).env("REPOSITORY", repository);
-        build.env("GITHUB_SERVER_URL", format!("file://{}", place.work().display()));
-        expect(build.arg("build").arg(&file), status)
-    };
-    build("owner/unreleased", 2);
-    assert_contains(&build("owner/name", 0), &["::warning::"]);
-    assert_eq!(fs::read(&file).unwrap(), fs::read(place.work().join(RELEASE)).unwrap());
-    assert!(!place.root().join("output").exists());
+    let mut build = script(&place, "archive.sh");
+    build.env("PATH", place.work().join("bin")).env("REPOSITORY", "owner/name");
+    build.env("GITHUB_SERVER_URL", format!("file://{}", place.work().display())).arg("build").arg(&file);
+    assert_contains(&expect(&mut build, 2), &["install Rust"]);
+    assert!(!file.exists());
+    // An earlier step of the job has built the commit.
+    fs::write(&file, "built").unwrap();
+    expect(&mut build, 0);
 }
