@@ -274,6 +274,12 @@ fn a_failure_shrinks_to_its_operation_and_its_fix_needs_the_check() {
     let script: Vec<&str> = script.take_while(|line| line.starts_with("    ")).collect();
     let is_valid = Command::new("sh").args(["-nc", &script.join("\n")]).status().is_ok_and(|status| status.success());
     assert!(is_valid && script.iter().any(|line| line.contains("apply 'put r")), "{text}");
+    // It stops before its first request unless the user names a server.
+    let preamble: Vec<&str> = script.iter().copied().take_while(|line| !line.contains("apply()")).collect();
+    for (node, starts) in [("", false), ("db", true)] {
+        let output = Command::new("sh").args(["-c", &preamble.join("\n")]).env("NODE", node).output().unwrap();
+        assert_eq!(output.status.success(), starts, "{output:?}");
+    }
     let known = system("restart", "").replace("[run]", "[run]\nknown = 'colour'");
     for (file, wanted, sign) in [
         (system("", ""), 0, Passed(2)),

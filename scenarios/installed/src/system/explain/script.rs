@@ -41,7 +41,7 @@ pub fn reproduction_script(plan: &Plan<Installed>) -> Vec<String> {
 
     // Define the shell functions that the steps use.
     let state_commands: Vec<String> = operator.states.iter().map(print_state_command).collect();
-    script.push("export NODE=${NODE:-127.0.0.1}".to_owned());
+    script.push(r#"export NODE="${NODE:?set it to the address of an empty test server}""#.to_owned());
     script.push(format!("apply() {{ printf '%s\\n' \"$@\" | sh -c {}; }}", word(&table.apply)));
     script.push(format!("state() {{ {{ {}; }} | sort; }}", state_commands.join("; ")));
     if plan.steps.iter().any(|step| is_manual(&step.action)) {
