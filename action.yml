@@ -31,9 +31,7 @@ inputs:
       none, it builds Reenact from its own checkout, and caches the result.
     default: ""
   artifact:
-    description: >-
-      The name of the artifact with the failures. Each job needs its own. Its reports can show passwords that a program
-      prints, sends or stores.
+    description: The name of the artifact with the failures. Each job needs its own.
     default: reenact-failures
 
 runs:

@@ -33,7 +33,7 @@ use super::{
     workloads::{self, operations::StateOutputs},
     world::World,
 };
-use crate::spec::Installed;
+use crate::spec::{Installed, secrets};
 
 /// An isolated process's response to a job with [`Purpose::Test`](super::Purpose::Test): the run's result, and what
 /// remains for the calling process to do.
@@ -252,7 +252,7 @@ fn build_response(
     world.cluster().end_transcript().or_else(|error| fail("files", error.to_string()))?;
     let trace_hash = world.cluster().trace().0.hash;
     let failed_node = record.violation.as_ref().and_then(|record| record.violation.node);
-    let events = record.file.take();
+    let events = record.file.take().map(|contents| secrets::hide_in_event_file(contents, &job.mask));
     let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure: end.failure };
     // The result must be the same for a plan and for its saved form.
     let counts_all_jumps = world.cluster().counts_all_jumps();

@@ -50,7 +50,9 @@ use crate::{
         excuse::{ActiveExcuses, ExcuseReason, Excused},
     },
     log_tail,
-    spec::{Installed, SystemFile, faults::LINK_FAULTS, machines::Machines, steps::Action, terms::Notice},
+    spec::{
+        Installed, SystemFile, faults::LINK_FAULTS, machines::Machines, secrets::Mask, steps::Action, terms::Notice,
+    },
 };
 
 /// How often, in simulated time, the run polls for changes that cause no event, such as a new line in a log file, a
@@ -104,6 +106,7 @@ pub struct Core<'a> {
     excuse_and_gap_counts: BTreeMap<Row, u64>,
     /// Whether the user asked to see the run's events and log lines on standard error.
     prints_log: bool,
+    pub log_mask: Mask,
 }
 
 /// How often a node's server has started, and which release it ran last.
@@ -135,7 +138,6 @@ impl<'a> Core<'a> {
         if is_for_report {
             cluster.keep_payloads();
         }
-        let prints_log = options.log.is_some();
 
         Ok(Self {
             plan,
@@ -161,7 +163,8 @@ impl<'a> Core<'a> {
             ready_lineages: Default::default(),
             excuses: ActiveExcuses::default(),
             excuse_and_gap_counts: BTreeMap::new(),
-            prints_log,
+            prints_log: options.log.is_some(),
+            log_mask: Mask::default(),
         })
     }
 }
@@ -582,7 +585,7 @@ impl Core<'_> {
         let seconds = time_ns.saturating_sub(self.faults_began_ns) as f64 / 1e9;
         let time = if self.phase < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.6}") };
         let name = host.map_or("plan".to_owned(), |host| self.machine_name(host));
-        let text: String = text().chars().filter(|c| *c == '\t' || !c.is_control()).collect();
+        let text: String = self.log_mask.hide(&text()).chars().filter(|c| *c == '\t' || !c.is_control()).collect();
         // If standard error is closed, there is no reader to tell about the error.
         let _ = writeln!(io::stderr(), "{time:>10} {name}: {text}");
     }

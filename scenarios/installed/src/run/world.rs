@@ -74,7 +74,9 @@ use super::{
         traffic::Traffic,
     },
 };
-use crate::spec::{Installed, SystemFile, defects::SYNCS_DO_NOTHING, knobs, machines::Machines, project_files};
+use crate::spec::{
+    Installed, SystemFile, defects::SYNCS_DO_NOTHING, knobs, machines::Machines, project_files, secrets::Mask,
+};
 
 /// The longest simulated time between two polls of the cluster, if nothing requires a shorter interval.
 const IDLE_POLL_INTERVAL: Nanos = Nanos::secs(1);
@@ -258,6 +260,11 @@ impl<'a> World<'a> {
     /// Ends the run without a verdict after this many system calls.
     pub fn limit_calls(&mut self, calls_max: Option<u64>) {
         self.calls_max = calls_max;
+    }
+
+    /// Hides these secrets in the log that the user asked for.
+    pub fn mask_log(&mut self, mask: Mask) {
+        self.core.log_mask = mask;
     }
 
     /// Makes the clocks of the machine `host` run `factor` times slower.

@@ -6,6 +6,7 @@
 //!
 //! Programs may print these values, so `mask` also removes them from the output of a run.
 
+mod event_file;
 mod mask;
 mod parts;
 
@@ -16,7 +17,7 @@ use harness::{Plan, plan::field::quoted};
 
 use super::{Installed, SystemError, SystemFile, operations::Lines, steps::Action};
 
-pub use self::{mask::Mask, parts::Secret};
+pub use self::{event_file::hide_in_event_file, mask::Mask, parts::Secret};
 
 /// Returns the environment variables of this process, skipping any whose name or value is not UTF-8.
 pub fn process_environment() -> Variables {

@@ -214,7 +214,7 @@ fn a_change_of_an_image_a_mount_or_a_secret_gives_a_new_disk() {
         "command": ["sh", "-c", "echo made: $$(cat /made) .; exec sleep 1000"],
         "environment": { "PASSWORD": "${PASSWORD}" },
         "volumes": ["./mounted:/mounted", ".:/project"],
-        "x-reenact": { "once": "{ cat /built /mounted/* /project/target/output; echo $$PASSWORD; } > /made" },
+        "x-reenact": { "once": "{ cat /built /mounted/* /project/target/output; echo $${#PASSWORD}; } > /made" },
     });
     let compose = json!({ "services": { "db": service }, "x-reenact": { "run": { "time": "1ms", "faults": [] } } });
     folder.write("compose.yaml", &compose.to_string());
@@ -227,17 +227,17 @@ fn a_change_of_an_image_a_mount_or_a_secret_gives_a_new_disk() {
         folder.write(name, text);
     }
     plan();
-    folder.computes("first a old swordfish");
-    folder.keeps_nothing("first a old swordfish");
+    folder.computes("first a old 9");
+    folder.keeps_nothing("first a old 9");
     folder.write("mounted/b", "b ");
-    folder.computes("first a b old swordfish");
+    folder.computes("first a b old 9");
     folder.write("target/output", "new ");
-    folder.computes("first a b new swordfish");
+    folder.computes("first a b new 9");
     let mut with_variable = folder.command(&REPLAY);
-    assert_eq!(folder.made_by(with_variable.env("PASSWORD", "tuna")), ("first a b new tuna".to_owned(), false));
+    assert_eq!(folder.made_by(with_variable.env("PASSWORD", "tuna")), ("first a b new 4".to_owned(), false));
     build("second ");
     plan();
-    folder.computes("second a b new swordfish");
+    folder.computes("second a b new 9");
 }
 
 #[test]

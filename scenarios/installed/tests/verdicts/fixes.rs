@@ -198,7 +198,7 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
     expect(
         folder.line("replay --as-recorded target/reenact/faults-1.toml --log info"),
         0,
-        &[Prints("got <hun\"ter> xyzzy plugh sesame1")],
+        &[Prints("<alarm> got <*> xyzzy plugh *1")],
     );
     let read = |ending| fs::read_to_string(folder.path(&format!("target/reenact/faults-1.{ending}"))).unwrap();
     let plan = read("toml");

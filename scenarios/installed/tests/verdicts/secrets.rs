@@ -1,4 +1,4 @@
-//! Checks that the values of inherited environment variables are never written to a plan, a report or a build record.
+//! Checks that secrets are never written to a plan, a report, a log or a build record.
 
 use std::{
     ffi::OsStr,
@@ -9,6 +9,7 @@ use std::{
 
 use crate::{
     folder::Folder,
+    image,
     lost_status::write_script,
     outcome::{Sign::CauseEnds, expect},
 };
@@ -42,6 +43,44 @@ fn plans_and_reports_contain_neither_an_inherited_value_nor_a_long_part_of_a_sec
     for harmless in ["xx_XX.UTF-8", "got *...* here"] {
         assert!(!files_with(&target, harmless).is_empty(), "{harmless}");
     }
+}
+
+/// A project whose server prints a password, and fails when it restarts.
+fn project_with_password(entrypoint: &str) -> Folder {
+    let folder = image::folder(&[]);
+    let compose = format!(
+        "services:\n  db:\n    image: target/db.tar\n    entrypoint: {entrypoint}\n    environment: [TOKEN]\n    \
+         secrets: [s]\nsecrets: {{s: {{file: ./secret}}}}\n\
+         x-reenact: {{run: {{time: 1s, faults: [kill], without: [aimed-faults], alarms: [bad]}}}}"
+    );
+    folder.write("compose.yaml", &compose);
+    folder.write(".env", "TOKEN=battery-staple\nFLAGS='-e -u'\n");
+    folder.write("secret", "open sesame\n");
+    folder
+}
+
+const PRINTS_PASSWORD: &str = "[sh, -c, 'echo uses $$TOKEN $$(cat /run/secrets/s); echo bad $$TOKEN; sleep 1d']";
+
+#[test]
+fn reports_logs_and_corpora_are_masked() {
+    let folder = project_with_password(PRINTS_PASSWORD);
+    expect(folder.line("run compose.yaml --seed 1 --out target/out --junit target/junit.xml"), 1, &[]);
+    expect(folder.line("fuzz compose.yaml --seeds 1..1 --no-shrink --corpus target/out/corpus"), 1, &[]);
+    let (_, log) =
+        folder.run(&["replay", "target/out/faults-1.toml", "--log", "info"]);
+    folder.write("target/out/log", &log);
+
+    let out = folder.path("target/out");
+    fs::remove_file(out.join("faults-1.state")).unwrap();
+    for secret in ["battery-staple", "sesame"] {
+        assert_eq!(files_with(&out, secret), Vec::<PathBuf>::new(), "{secret}");
+    }
+    assert_eq!(files_with(&out, "\"disks\":"), Vec::<PathBuf>::new());
+    let masked = files_with(&out, "bad *");
+    for name in ["faults-1.html", "faults-1.txt", "log"] {
+        assert!(masked.contains(&out.join(name)), "{name}: {masked:?}");
+    }
+    assert!(masked.iter().any(|path| path.starts_with(out.join("corpus"))), "{masked:?}");
 }
 
 #[test]

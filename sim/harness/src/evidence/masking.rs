@@ -6,13 +6,15 @@ use super::{Assertion, Row, Term};
 use crate::{
     failure::SubjectKind,
     outcome::{Outcome, Story},
+    report::RunHistory,
 };
 
 impl Outcome {
-    /// Applies `change` to each string that may contain a program's output, for example to mask secrets. The `history`,
-    /// `state` and `notes` fields are left unchanged.
+    /// Applies `change` to each string that may contain a program's output, for example to mask secrets. The `state`
+    /// and `notes` fields are left unchanged.
     pub fn change_texts(&mut self, change: &dyn Fn(&str) -> String) {
-        let Self { verdict, failures, evidence, last_events, timeline, stats, cases, story, written, .. } = self;
+        let Self { verdict, failures, evidence, last_events, timeline, stats, cases, story, written, history, .. } =
+            self;
         let rewrite = |text: &mut String| *text = change(text);
 
         if let Some(Story { timeline, subject, lines, damage, settings, experiments, .. }) = story.as_deref_mut() {
@@ -32,6 +34,9 @@ impl Outcome {
         }
         for case in cases.iter_mut().flatten() {
             rewrite(&mut case.name);
+        }
+        if let Some(history) = history {
+            change_history(history, change);
         }
         if let Some(written) = written {
             written.change_labels(change);
@@ -55,6 +60,22 @@ impl Outcome {
         let rows = std::mem::take(&mut evidence.0);
         evidence.extend(rows.into_iter().map(|(row, count)| (change_row(row, change), count)));
     }
+}
+
+/// Applies `change` to the texts of an HTML report. The names of its lanes come from the system file.
+fn change_history(history: &mut RunHistory, change: &dyn Fn(&str) -> String) {
+    let RunHistory { moments, messages, bands, things, focus, order, .. } = history;
+    let rewrite = |text: &mut String| *text = change(text);
+
+    for moment in moments {
+        rewrite(&mut moment.text);
+        moment.contradicted.iter_mut().for_each(rewrite);
+        moment.changes.iter_mut().map(|(_, _, value)| value).for_each(rewrite);
+    }
+    messages.iter_mut().map(|message| &mut message.text).for_each(rewrite);
+    bands.iter_mut().map(|band| &mut band.text).for_each(rewrite);
+    things.iter_mut().map(|thing| &mut thing.name).for_each(rewrite);
+    focus.iter_mut().chain(order).for_each(rewrite);
 }
 
 /// Applies `change` to the part of a fingerprint after the checker's name. That name comes from Reenact, so it contains
