@@ -4,7 +4,7 @@
 //! Some failures cannot be classified from a single run. The response lists these as [`OpenQuestions`], and the calling
 //! process settles them with control runs.
 
-use std::{fs::File, path::Path};
+use std::{fs::File, os::unix::fs::OpenOptionsExt as _, path::Path};
 
 use harness::{
     Outcome, Plan, RunOptions,
@@ -138,9 +138,11 @@ pub fn run_inside(original_plan: &Plan<Installed>, options: &RunOptions, job: &J
     build_response(&mut world, original_plan, job, end, listings, destination)
 }
 
-/// Creates a file on the host. If that fails, the run ends without a verdict.
+/// Creates the file for a transcript on the host. Only its owner may read it, because it has the raw data of every
+/// call. If that fails, the run ends without a verdict.
 fn create_file(path: &Path) -> Result<File, Stop> {
-    File::create(path).or_else(|error| fail("files", format!("cannot write {}: {error}", path.display())))
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.or_else(|error| fail("files", format!("cannot write {}: {error}", path.display())))
 }
 
 /// Takes the run through all of its phases. If it passes, checks that it tested enough, and then tries the power losses

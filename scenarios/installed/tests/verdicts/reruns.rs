@@ -1,6 +1,6 @@
 //! Tests that reruns ask the same question as the original run, and that a campaign loses nothing.
 
-use std::fs;
+use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use crate::{
     folder::Folder,
@@ -22,7 +22,7 @@ fn a_saved_plan_keeps_its_disabled_checkers() {
     let found = expect(folder.line("run system.toml faults --seed 1 --without-check no-alarms"), 1, &[]);
     assert!(!found.fingerprint().starts_with("no-alarms/"), "{}", found.fingerprint());
 
-    let saved = fs::read_to_string(folder.path("target/reenact/faults-1.toml")).expect("a saved plan");
+    let saved = fs::read_to_string(folder.path("target/reenact/faults-1.2.toml")).expect("a saved plan");
     for (names, status) in [("\"no-alarms\"", 0), ("", 5), ("'no-alarm'", 2)] {
         let edited = saved.replace("without-checks = [\"no-alarms\"]", &format!("without-checks = [{names}]"));
         folder.write("target/plan.toml", &edited.replace("directory = \"../..\"", "directory = \"..\""));
@@ -102,7 +102,17 @@ fn the_disks_of_a_failure_travel_as_a_file() {
 
     let failure = &found.json["failures"][0];
     let path = failure["state"].as_str().expect("a path");
-    assert_eq!(failure["outcome"]["state"], fs::read_to_string(folder.path(path)).expect("a state"));
+    assert!(!found.json.to_string().contains("disks\\\":"), "{failure}");
+    // Only the files with raw data are private, even if they replace a public one.
+    let mode = |path: &str| fs::metadata(folder.path(path)).expect("a saved file").permissions().mode() & 0o777;
+    assert_eq!(mode(path), 0o600);
+    let plan = failure["plan"].as_str().expect("a path");
+    for file in [path, plan] {
+        fs::set_permissions(folder.path(file), fs::Permissions::from_mode(0o644)).expect("the file is ours");
+    }
+    expect(Folder::finish_json(&mut command), 1, &[]);
+    folder.run(&["replay", plan, "--record", "target/calls.trace"]);
+    assert_eq!([path, "target/calls.trace", plan].map(mode), [0o600, 0o600, 0o644]);
     expect(folder.run(&["open", path, "--only-files", "--out", "target/disk"]), 0, &[]);
     assert_eq!(fs::read_to_string(folder.path("target/disk/data")).expect("a file"), "kept\n");
     assert_eq!(fs::read_dir(folder.path("target/tmp")).expect("a directory").count(), 0);

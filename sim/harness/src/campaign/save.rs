@@ -117,11 +117,11 @@ pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &
         write_html(page, &files.plan, plan, result, history, &no_comparison_runs, blame.as_ref())?;
     }
     if let (Some(path), Some(state)) = (&files.state, &result.state) {
-        write_atomically(path, state)?;
+        copy_atomically(path, &mut state.as_bytes(), Readers::Owner)?;
     } else if let (Some(path), Some(state)) = (&files.state, &done.state_file)
         && !state.is_at(path)
     {
-        copy_atomically(path, &mut state.open().context("cannot read the disks of the run")?)?;
+        copy_atomically(path, &mut state.open().context("cannot read the disks of the run")?, Readers::Owner)?;
         state.replace_with(path);
     }
     Ok(files)
@@ -206,10 +206,19 @@ fn replace_or_remove(path: PathBuf, text: Option<&str>) -> anyhow::Result<Option
 /// content remains. A replaced file keeps its mode, and its owner and group where that is permitted. Symbolic links are
 /// followed, and pipes and devices are written directly.
 pub fn write_atomically(path: &Path, text: &str) -> anyhow::Result<()> {
-    copy_atomically(path, &mut text.as_bytes())
+    copy_atomically(path, &mut text.as_bytes(), Readers::Usual)
 }
 
-fn copy_atomically(path: &Path, content: &mut impl Read) -> anyhow::Result<()> {
+/// The users that may read a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Readers {
+    /// Those that the umask allows, or that could read the replaced file.
+    Usual,
+    /// Only its owner. Disks need this, because secrets cannot be masked in them.
+    Owner,
+}
+
+fn copy_atomically(path: &Path, content: &mut impl Read, readers: Readers) -> anyhow::Result<()> {
     let existing = path.metadata().ok();
     if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
         let written = OpenOptions::new().write(true).open(path).and_then(|mut file| io::copy(content, &mut file));
@@ -218,7 +227,8 @@ fn copy_atomically(path: &Path, content: &mut impl Read) -> anyhow::Result<()> {
 
     let path = &follow_links(path)?;
     let partial = path.with_extension(format!("{}.{PARTIAL_EXTENSION}", std::process::id()));
-    let written = write_and_sync(&partial, content, existing.as_ref()).and_then(|()| std::fs::rename(&partial, path));
+    let written =
+        write_and_sync(&partial, content, existing.as_ref(), readers).and_then(|()| std::fs::rename(&partial, path));
     if written.is_err() {
         // Ignore a failed cleanup, so that the original error is reported.
         let _ = std::fs::remove_file(&partial);
@@ -240,15 +250,22 @@ fn follow_links(path: &Path) -> anyhow::Result<PathBuf> {
     anyhow::bail!("cannot write {}: too many levels of symbolic links", path.display())
 }
 
-/// Writes a file that has the mode and the owner of the one that it `replaces`.
-fn write_and_sync(path: &Path, content: &mut impl Read, replaces: Option<&Metadata>) -> std::io::Result<()> {
+/// Writes a file that has the owner of the one that it `replaces`, and also its mode unless it must be private.
+fn write_and_sync(
+    path: &Path,
+    content: &mut impl Read,
+    replaces: Option<&Metadata>,
+    readers: Readers,
+) -> std::io::Result<()> {
     // The file stays private until it has its final mode.
-    let initial_mode = if replaces.is_some() { 0o600 } else { 0o666 };
+    let initial_mode = if replaces.is_some() || readers == Readers::Owner { 0o600 } else { 0o666 };
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(initial_mode).open(path)?;
     if let Some(old) = replaces {
         // Only root can give a file away, and some file systems support neither owners nor modes.
         let _ = fchown(&file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&file, None, Some(old.gid())));
-        let _ = file.set_permissions(old.permissions());
+        if readers == Readers::Usual {
+            let _ = file.set_permissions(old.permissions());
+        }
     }
     io::copy(content, &mut file)?;
     file.sync_all()

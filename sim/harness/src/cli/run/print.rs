@@ -365,25 +365,14 @@ fn failed_runs_as_json(runs: &[&FailedRun]) -> Vec<serde_json::Value> {
     objects
 }
 
-/// `--json` has a larger `.state` file only as the path in `state`, and not as the text in `outcome.state`.
-const JSON_STATE_BYTES_MAX: u64 = 512 << 20;
-
 /// Returns the `--json` object for a failed run: the fields of any run, plus the result of the same plan without
 /// faults, and the paths of its saved files. If saving failed, `not-kept` holds the text of the plan.
 fn failed_run_as_json(run @ FailedRun { plan, done, files, .. }: &FailedRun) -> serde_json::Value {
     let files = files.as_ref().ok();
-    let mut state = done.result.state.clone();
-    if let Some(file) = done.state_file.as_ref().and_then(|state| state.open().ok())
-        && file.metadata().is_ok_and(|metadata| metadata.len() <= JSON_STATE_BYTES_MAX)
-    {
-        state = std::io::read_to_string(file).ok();
-    }
-
     let mut object = output::json::run(plan, &done.result);
     object["history"] = json!(plan.history);
     object["defects"] = json!(plan.defects);
     object["armed"] = json!(done.result.is_armed());
-    object["outcome"] = json!({ "state": state });
     object["without_faults"] = json!(done.blame);
     object["unconfirmed"] = json!(done.is_unconfirmed || (done.is_second_run_skipped && !run.is_known()));
     object["plan"] = json!(files.map(|files| &files.plan));
