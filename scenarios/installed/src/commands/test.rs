@@ -20,7 +20,9 @@ mod suite;
 use std::{
     env,
     fmt::Write as _,
+    os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use harness::{
@@ -89,7 +91,7 @@ pub struct Args {
     /// The test, such as `pytest -q`; a single argument is run by the shell
     #[arg(value_name = "COMMAND", last = true, required_unless_present = "system")]
     command: Vec<String>,
-    /// Sets an environment variable for the test; its value is saved in plans; repeatable
+    /// Sets an environment variable for the test; plans store its value unless it is a secret; repeatable
     #[arg(long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
     /// JUnit XML or TAP reports of an unsupported runner, such as `out/*.xml`, or `-` for TAP in its output
@@ -128,6 +130,7 @@ impl Args {
     /// against a cluster from a system file, it is first compared with a native (unsimulated) run. Returns the exit
     /// status.
     pub fn test(self) -> anyhow::Result<u8> {
+        self.export_secrets()?;
         let system = self.system_with_test()?;
         let test = system.test.clone().expect("the text has the table");
         if test.shuffles && Selector::for_test(&test).is_none() {
@@ -150,6 +153,31 @@ impl Args {
             suite::Suite::start(&system, run_timeout, self.runs.is_json())
         });
         cli::test::run_setup(setup(system), self.runs, Some(&suite))
+    }
+
+    /// Restarts this command with the secrets among its variables in the environment, unless they are there already.
+    /// The test then inherits them, so plans store only their names.
+    fn export_secrets(&self) -> anyhow::Result<()> {
+        let mut secrets = self.env_variables(&self.split_command().assignments)?;
+        secrets.retain(|(name, value)| test::is_secret_variable(name, value));
+        for (name, _) in &secrets {
+            if self.isolated || !test::is_inherited(name, self.system.is_none()) {
+                let remedy = if self.isolated { "leave out `--isolated`" } else { "pass it under another name" };
+                return Err(Refused(format!("plans would contain the secret `{name}`; {remedy}")).into());
+            }
+        }
+
+        secrets.retain(|(name, value)| env::var(name).as_ref() != Ok(value));
+        if secrets.is_empty() {
+            return Ok(());
+        }
+        for (name, _) in &secrets {
+            hint(&format!("plans store only the name of the secret `{name}`; export it in your shell for a replay"));
+        }
+        let mut arguments = env::args_os();
+        let mut command = Command::new(env::current_exe()?);
+        command.arg0(arguments.next().unwrap_or_default()).args(arguments).envs(secrets);
+        Err(anyhow::Error::new(command.exec()).context("cannot restart the command with its secret variables"))
     }
 
     /// Returns the system file to run. It starts from the file on the command line, or else a minimal one, and adds a
@@ -238,7 +266,8 @@ impl Args {
             }
         }
 
-        let variables = self.env_variables(&assignments)?;
+        let mut variables = self.env_variables(&assignments)?;
+        variables.retain(|(name, value)| !test::is_secret_variable(name, value));
         if !variables.is_empty() {
             text += "\n[test.env]\n";
         }
@@ -250,10 +279,8 @@ impl Args {
         Ok(text)
     }
 
-    /// Returns the names and values for the `[test.env]` table. They come from the defaults for `--isolated`, from
+    /// Returns the variables that the arguments set for the test. They come from the defaults for `--isolated`, from
     /// `--env`, and from the command's leading `assignments`. A later value replaces an earlier one.
-    ///
-    /// Plans store these values, so this prints a hint for each one that looks like a secret.
     fn env_variables(&self, assignments: &[String]) -> Result<Vec<(String, String)>, Refused> {
         let mut variables = isolated_test_variables();
         if !self.isolated {
@@ -266,21 +293,6 @@ impl Args {
                 Some((name, value)) => (name.to_owned(), value.to_owned()),
                 None => (argument.clone(), env::var(argument).map_err(unset)?),
             };
-
-            // Keep a secret out of the plans if the test inherits the same value from the user's shell anyway.
-            if test::has_secret_word(&name)
-                && !self.isolated
-                && env::var(&name).is_ok_and(|inherited| inherited == value)
-            {
-                continue;
-            }
-            if test::has_secret_word(&name) || test::has_url_credentials(&value) {
-                let more = if self.isolated { ", and leave out `--isolated`" } else { "" };
-                hint(&format!(
-                    "plans will contain the value of `{name}`; if it is a secret, export it in your shell instead{more}"
-                ));
-            }
-
             variables.retain(|(existing, _)| *existing != name);
             variables.push((name, value));
         }

@@ -19,7 +19,7 @@ use machine::kernel::delays::GROUPINGS;
 pub use self::{
     harmless::describes_cargo_package,
     rerun::Rerun,
-    shell::{Shell, has_secret_word, has_url_credentials, without_shell_table},
+    shell::{Shell, has_secret_word, is_inherited, is_secret_variable, without_shell_table},
 };
 use super::{
     Installed, keys, knobs,

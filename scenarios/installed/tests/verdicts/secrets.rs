@@ -114,17 +114,20 @@ fn a_build_and_its_test_get_variables_with_options_but_no_file_does() {
 }
 
 #[test]
-fn a_hint_names_each_secret_that_env_copies_into_a_plan() {
+fn a_test_gets_a_secret_from_env_but_no_plan_does() {
     let folder = Folder::new("");
-    for (options, name, value, has_hint) in [
-        (&["--isolated"][..], "SHOP_TOKEN", "sesame", true),
-        (&[], "SHOP_URL", "postgres://ann:sesame@db", true),
-        (&["--isolated"], "SHOP_URL", "postgres://db", false),
-    ] {
-        let mut command = folder.command(&[&["test", "--print", "--env", name], options, &["--", "true"]].concat());
-        let output = command.env(name, value).output().unwrap();
-        assert!(String::from_utf8_lossy(&output.stdout).contains(value), "{output:?}");
-        assert_eq!(String::from_utf8_lossy(&output.stderr).contains(name), has_hint, "{output:?}");
+    folder.write("check.sh", "echo \"got ${#SHOP_TOKEN} ${#SHOP_URL} $SHOP_MODE $SHOP_TOKEN\"; exit 1");
+    let variables = "--env SHOP_TOKEN=first --env SHOP_TOKEN=sesame --env SHOP_MODE=plugh";
+    expect(folder.line(&format!("test --seed 1 {variables} -- SHOP_URL=db://ann:sesame@db sh check.sh")), 1, &[]);
+    let target = folder.path("target");
+    assert_eq!(files_with(&target, "sesame"), Vec::<PathBuf>::new());
+    for text in ["got 6 18 plugh *", "withheld.SHOP_TOKEN", "SHOP_MODE = \"plugh\""] {
+        assert!(!files_with(&target, text).is_empty(), "{text}");
+    }
+
+    // An isolated test inherits nothing.
+    for (variable, status) in [("SHOP_TOKEN=sesame", 2), ("SHOP_URL=postgres://db", 0), ("SHOP_AUTH=off", 0)] {
+        expect(folder.run(&["test", "--print", "--isolated", "--env", variable, "--", "true"]), status, &[]);
     }
 }
 

@@ -131,11 +131,7 @@ impl Shell {
         let mut secrets = Vec::new();
         for WithheldVariable { name, .. } in &self.withheld {
             let Ok(value) = env::var(name) else { continue };
-            let is_flag =
-                value.len() < 4 || ["true", "false", "none", "null", "test"].contains(&&*value.to_lowercase());
-            // A variable such as `KEY_FILE` only says where a secret is.
-            let is_path = value.starts_with('/') && Path::new(&value).exists();
-            let is_declared = has_secret_word(name) && !is_flag && !is_path;
+            let is_declared = is_declared_secret(name, &value);
             if is_declared || looks_like_token(&value) || has_url_credentials(&value) {
                 secrets.push(Secret { value, is_declared });
             }
@@ -259,7 +255,7 @@ fn has_much_python(project: &Path) -> bool {
 ///
 /// It does not inherit Reenact's own variables, nor those that each shell sets for itself. A test that runs against
 /// nodes also loses the proxy settings, because a proxy would keep it from reaching those machines.
-fn is_inherited(name: &str, is_standalone_test: bool) -> bool {
+pub fn is_inherited(name: &str, is_standalone_test: bool) -> bool {
     let is_valid = !name.is_empty() && !name.contains('=');
     let is_internal = SHELL_MANAGED_VARIABLES.contains(&name) || name.starts_with("REENACT_");
     let is_proxy = name.to_lowercase().ends_with("_proxy");
@@ -294,8 +290,21 @@ pub fn has_secret_word(name: &str) -> bool {
         || compose::is_secret(&name, "")
 }
 
+/// Whether a plan must not store a variable even if the user passes it explicitly.
+pub fn is_secret_variable(name: &str, value: &str) -> bool {
+    is_declared_secret(name, value) || has_url_credentials(value)
+}
+
+/// Whether a variable is named like a secret, and its value could be one.
+fn is_declared_secret(name: &str, value: &str) -> bool {
+    let is_flag = value.len() < 4 || ["true", "false", "none", "null", "test"].contains(&&*value.to_lowercase());
+    // A variable such as `KEY_FILE` only says where a secret is.
+    let is_path = value.starts_with('/') && Path::new(value).exists();
+    has_secret_word(name) && !is_flag && !is_path
+}
+
 /// Whether a value looks like a URL with a user name or a password, which means that it contains `://` and `@`.
-pub fn has_url_credentials(value: &str) -> bool {
+fn has_url_credentials(value: &str) -> bool {
     value.contains("://") && value.contains('@')
 }
 
