@@ -2,7 +2,7 @@
 //!
 //! Values from the environment and from env files may be passwords. A *reference* contains only the variable's name,
 //! its file and four digits of a hash, as in `${env:PASSWORD:3f2a:.env}`. The digits reveal that a value changed. They
-//! also rule out most wrong guesses, so a guessable password is not safe in a plan.
+//! would also rule out most wrong guesses of a password, so they are zeros for a variable that is named like a secret.
 
 use std::{
     collections::BTreeSet,
@@ -66,7 +66,8 @@ impl Sources<'_> {
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"./_-".contains(byte);
         let escaped = |byte: &u8| if is_plain(byte) { char::from(*byte).to_string() } else { format!("%{byte:02x}") };
         let file: String = file.to_string_lossy().as_bytes().iter().map(escaped).collect();
-        format!("{kind}{name}:{}:{file}}}", hash(name, value))
+        let digits = if is_secret(name, value) { "0000".to_owned() } else { hash(name, value) };
+        format!("{kind}{name}:{digits}:{file}}}")
     }
 }
 
@@ -98,7 +99,7 @@ pub struct Reference {
     pub is_of_environment: bool,
     /// Its present value.
     pub value: Option<String>,
-    /// Whether it has a value, and had another one.
+    /// Whether it has a value, and had another one. This is never known of a secret.
     pub has_changed: bool,
 }
 
@@ -122,7 +123,7 @@ pub fn references(text: &str, base: &Path, environment: &Variables) -> Vec<Refer
         let outer = if clean(&base.join(".env")) == file { environment } else { &outer };
         let of_file = files.entry(file.clone()).or_insert_with(|| read(&file, outer)).get(name);
         let value = environment.get(name).filter(|_| is_of_environment).or(of_file).cloned();
-        let has_changed = value.as_ref().is_some_and(|value| hash(name, value) != known);
+        let has_changed = value.as_ref().is_some_and(|value| !is_secret(name, value) && hash(name, value) != known);
         Some(Reference { text: text.to_owned(), name: name.to_owned(), file, is_of_environment, value, has_changed })
     };
     all.into_iter().filter_map(reference).collect()

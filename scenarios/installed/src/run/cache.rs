@@ -107,7 +107,10 @@ impl CachedRequest<'_> {
         let directory = format!("{:?}", fs::canonicalize(&self.system.directory).ok());
         let attached_hashes: Vec<u128> = self.attached.iter().map(|bytes| bytes.hash().ok()).collect::<Option<_>>()?;
 
-        Some(entry_name(&(identity, attached_hashes, variables, directory, &snapshot.hash)))
+        // A reference to a secret stays the same when its value changes.
+        let revealed = secrets::expand_in_toml(&self.system.text, Path::new(&self.system.directory)).ok();
+
+        Some(entry_name(&(identity, attached_hashes, variables, directory, revealed, &snapshot.hash)))
     }
 
     /// Hashes the parts of the host that affect a run although no program looks them up, including everything that is

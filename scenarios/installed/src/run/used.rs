@@ -181,6 +181,8 @@ pub(super) fn files_used_by_run(world: &mut World<'_>, job: &Job) -> Vec<String>
 pub(super) fn mounted_files(system: &SystemFile) -> Vec<String> {
     let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
     let mounts = logins.flat_map(|login| &login.container).flat_map(|container| &container.mounts);
+    // The hash of a secret file would let a reader of the plan test guesses.
+    let mounts = mounts.filter(|mount| !mount.target.starts_with(crate::spec::secrets::SECRETS_DIRECTORY));
     mounts.filter_map(|mount| mount_name(Path::new(&system.directory), &mount.source)).collect()
 }
 

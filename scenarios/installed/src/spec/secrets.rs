@@ -17,7 +17,7 @@ use harness::{Plan, plan::field::quoted};
 
 use super::{Installed, SystemError, SystemFile, operations::Lines, steps::Action};
 
-pub use self::{event_file::hide_in_event_file, mask::Mask, parts::Secret};
+pub use self::{event_file::hide_in_event_file, mask::{Mask, SECRETS_DIRECTORY}, parts::Secret};
 
 /// Returns the environment variables of this process, skipping any whose name or value is not UTF-8.
 pub fn process_environment() -> Variables {

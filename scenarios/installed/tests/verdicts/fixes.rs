@@ -206,9 +206,9 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
     assert!(["hun", "sesame", "xyzzy", "plugh"].iter().all(|secret| !system.contains(secret)), "{plan}");
     let replay = || folder.run(&["replay", "--as-recorded", "target/reenact/faults-1.toml"]);
     assert!(!replay().1.contains(wording::HAS_CHANGED));
-    folder.write(".env", &variables.replace("sesame", "other"));
+    folder.write(".env", &variables.replace("plugh", "other"));
     folder.write("mounted", "2");
-    expect(replay(), 5, &[Prints("*2"), Says(wording::TOKEN_CHANGED), Says(wording::MOUNT_CHANGED)]);
+    expect(replay(), 5, &[Prints("*2"), Says(wording::WORD_CHANGED), Says(wording::MOUNT_CHANGED)]);
     folder.write("my vars.env", "");
     expect(replay(), 3, &[Prints("`FILED`"), Prints("my vars.env")]);
     folder.write(".env", &variables.replace("plugh", "'two words'"));

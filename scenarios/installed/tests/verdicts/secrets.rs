@@ -84,6 +84,19 @@ fn reports_logs_and_corpora_are_masked() {
 }
 
 #[test]
+fn a_plan_is_the_same_for_every_password_of_one_length() {
+    let folder = project_with_password(PRINTS_PASSWORD);
+    let saved = |out: &str| {
+        expect(folder.line(&format!("run compose.yaml --seed 1 --out target/{out}")), 1, &[]);
+        fs::read_to_string(folder.path(&format!("target/{out}/faults-1.toml"))).unwrap()
+    };
+    let first = saved("first");
+    folder.write(".env", "TOKEN=correct-horses\n");
+    folder.write("secret", "shut barley\n");
+    assert_eq!(saved("second"), first);
+}
+
+#[test]
 fn a_build_never_writes_an_inherited_value_but_passes_on_the_variables_of_its_tool() {
     let folder = Folder::new("[test]\ncommand = ['./go', 'test']\nsurroundings = 'shell'\n");
     // This mock of Go searches the records while they exist. A kill at that moment would leave them behind.

@@ -17,7 +17,7 @@ use crate::spec::{SystemFile, container::MountSource, test::Shell};
 const PLACEHOLDER: &str = "*";
 
 /// The directory in a container where Compose mounts secret files.
-const SECRETS_DIRECTORY: &str = "/run/secrets/";
+pub const SECRETS_DIRECTORY: &str = "/run/secrets/";
 
 /// The maximum size of a secret file whose contents are masked. A larger file is unlikely to be a password or a key.
 const SECRET_FILE_BYTES_MAX: u64 = 16 * 1024;

@@ -87,7 +87,7 @@ pub const IMAGE_MOVED: &str = "the image `target/db.tar` is now";
 pub const NOTES_ARE_NEW: &str = "notes.txt is new beside";
 pub const FILE_IS_GONE: &str = "a file is missing beside";
 pub const SCRIPT_CHANGED: &str = "/here/serve has changed";
-pub const TOKEN_CHANGED: &str = "the variable `TOKEN` has changed";
+pub const WORD_CHANGED: &str = "the variable `WORD` has changed";
 pub const MOUNT_CHANGED: &str = "/here/mounted has changed";
 
 // For `functions`.
