@@ -95,7 +95,7 @@ fn translate(
     let images = find_images(&services, &tree, path, directory)?;
 
     let mut exposed = Vec::new();
-    redact_variables(&mut tree, &tree_for(&redacted), directory, &mut exposed);
+    redact_variables(&mut tree, &tree_for(&redacted), directory, &mut exposed)?;
 
     let mut with_defaults = Node::new(tree.place.clone(), Value::Map(inferred_defaults(&project, &images, &tree)));
     merge(&mut with_defaults, &tree);
@@ -130,24 +130,46 @@ fn build_tree(project: &Project, compose_subdirectory: &Path, overrides: Option<
 /// `redacted` is the same tree, with references to the variables in place of their values. Each value in `tree` is
 /// replaced by its counterpart, provided that expanding the references gives the same value back. That fails, for
 /// example, if one variable supplies several arguments of a command. Such a value stays, and its position is added to
-/// `exposed`.
-fn redact_variables(tree: &mut Node, redacted: &Node, directory: &Path, exposed: &mut Vec<Place>) {
+/// `exposed`. If it contains a secret, that is an error.
+fn redact_variables(
+    tree: &mut Node,
+    redacted: &Node,
+    directory: &Path,
+    exposed: &mut Vec<Place>,
+) -> Result<(), compose::Error> {
     if let (Value::Map(table), Value::Map(redacted_table)) = (&mut tree.value, &redacted.value) {
         for (key, child) in table {
             match redacted_table.get(key) {
-                Some(redacted_child) => redact_variables(child, redacted_child, directory, exposed),
-                None => exposed.push(child.place.clone()),
+                Some(redacted_child) => redact_variables(child, redacted_child, directory, exposed)?,
+                None => exposed.push(require_no_secret(child, redacted, directory)?),
             }
         }
-        return;
+        return Ok(());
     }
 
     let expanded = secrets::expand_in_toml(&toml_text::format_inline(redacted), directory);
     if expanded.is_ok_and(|text| text == toml_text::format_inline(tree)) {
         tree.clone_from(redacted);
     } else {
-        exposed.push(tree.place.clone());
+        exposed.push(require_no_secret(tree, redacted, directory)?);
     }
+    Ok(())
+}
+
+/// Returns the position of `node`, unless it contains a part of a secret to which `redacted` refers.
+fn require_no_secret(node: &Node, redacted: &Node, directory: &Path) -> Result<Place, compose::Error> {
+    let text = toml_text::format_inline(node);
+    for secret in secrets::secret_references(&toml_text::format_inline(redacted), directory) {
+        // A command may have split the value into arguments, and removed its quotes.
+        let value = secret.value.unwrap_or_default();
+        if value.split(|c: char| !c.is_alphanumeric()).all(|part| text.contains(part)) {
+            return Err(node.place.error(format!(
+                "plans would contain the secret `{}`; let each variable here stand for one argument or one value",
+                secret.name
+            )));
+        }
+    }
+    Ok(node.place.clone())
 }
 
 /// Tells the user about compose keys that have no effect, variables that are not set, override files that were merged

@@ -17,7 +17,11 @@ use harness::{Plan, plan::field::quoted};
 
 use super::{Installed, SystemError, SystemFile, operations::Lines, steps::Action};
 
-pub use self::{event_file::hide_in_event_file, mask::{Mask, SECRETS_DIRECTORY}, parts::Secret};
+pub use self::{
+    event_file::hide_in_event_file,
+    mask::{Mask, SECRETS_DIRECTORY},
+    parts::Secret,
+};
 
 /// Returns the environment variables of this process, skipping any whose name or value is not UTF-8.
 pub fn process_environment() -> Variables {
@@ -128,6 +132,15 @@ pub fn unchanged_setting_hashes(text: &str, directory: &Path) -> Vec<(String, St
         }
     }
     hashes
+}
+
+/// Returns the references in `text` to the compose variables that are named like secrets, or hold a URL's password.
+pub fn secret_references(text: &str, directory: &Path) -> Vec<Reference> {
+    let mut references = find_references(text, directory);
+    references.retain(|Reference { name, value, .. }| {
+        value.as_ref().is_some_and(|value| compose::is_secret(name, value) || mask::password_in_url(value).is_some())
+    });
+    references
 }
 
 /// Returns a message for each compose variable whose value differs from the one that it had when the plan was created.

@@ -66,8 +66,7 @@ fn reports_logs_and_corpora_are_masked() {
     let folder = project_with_password(PRINTS_PASSWORD);
     expect(folder.line("run compose.yaml --seed 1 --out target/out --junit target/junit.xml"), 1, &[]);
     expect(folder.line("fuzz compose.yaml --seeds 1..1 --no-shrink --corpus target/out/corpus"), 1, &[]);
-    let (_, log) =
-        folder.run(&["replay", "target/out/faults-1.toml", "--log", "info"]);
+    let (_, log) = folder.run(&["replay", "target/out/faults-1.toml", "--log", "info"]);
     folder.write("target/out/log", &log);
 
     let out = folder.path("target/out");
@@ -94,6 +93,17 @@ fn a_plan_is_the_same_for_every_password_of_one_length() {
     folder.write(".env", "TOKEN=correct-horses\n");
     folder.write("secret", "shut barley\n");
     assert_eq!(saved("second"), first);
+}
+
+#[test]
+fn a_secret_that_its_name_cannot_replace_is_refused() {
+    for (entrypoint, status) in
+        [("sh ${FLAGS} serve ${TOKEN}", 2), ("sh ${FLAGS} serve", 0), ("sh -e -u serve ${TOKEN}", 0)]
+    {
+        let (found, text) = project_with_password(entrypoint).run(&["plan", "compose.yaml", "--seed", "1"]);
+        assert!(found == status && !text.contains("battery"), "{entrypoint}: {text}");
+        assert_eq!(text.contains("the secret `TOKEN`"), status == 2, "{text}");
+    }
 }
 
 #[test]

@@ -231,7 +231,7 @@ fn with_digit_free_pieces(secret: String) -> Vec<String> {
 }
 
 /// Returns the password in a value such as `postgres://user:password@host/db`.
-fn password_in_url(value: &str) -> Option<&str> {
+pub(super) fn password_in_url(value: &str) -> Option<&str> {
     let (_scheme, rest) = value.split_once("://")?;
     let (credentials, _host) = rest.rsplit_once('@')?;
     let (_user, password) = credentials.split_once(':')?;
