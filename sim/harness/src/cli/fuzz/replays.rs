@@ -198,7 +198,8 @@ impl Replayer<'_> {
         })?;
 
         for (trial, index) in trials.iter().zip(indexes) {
-            let is_accepted = trial.test.accepts_weak && !trial.may_hide_failure();
+            // For a failure without a rate, the corpus has its own evidence: the passes of its campaigns.
+            let is_accepted = (trial.test.accepts_weak || trial.test.measured.is_none()) && !trial.may_hide_failure();
             let progress = &mut progress[index];
             if progress.result == Some(ReplayResult::Gone)
                 && trial.conclusion() == Conclusion::ProvesNothing
