@@ -118,6 +118,7 @@ fn a_broken_rule_shrinks_is_known_and_serves_as_a_regression_test() {
     expect(folder.line("shrink plan.toml -o small.toml"), 0, &[Prints("a term has two leaders")]);
     assert!(!std::fs::read_to_string(folder.path("small.toml")).unwrap().contains("pause"));
 
+    folder.accept_weak("small.toml");
     folder.write("system.toml", &broken);
     let found = expect(folder.line("replay small.toml --system system.toml"), 1, &[Fingerprint("invariants/")]);
     folder.write("system.toml", &format!("{broken}known = [{:?}]\n", found.fingerprint()));

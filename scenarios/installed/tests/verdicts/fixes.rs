@@ -58,6 +58,8 @@ fn a_kept_plan_tests_the_present_image_and_confirms_its_fix() {
     write_image(&folder, "--sound");
     let moved = [Says(wording::IMAGE_MOVED), Prints("confirm kept/small.toml")];
     expect(folder.run(&["replay", "--as-recorded", "kept/small.toml"]), 0, &moved);
+    expect(folder.line("replay kept"), 3, &[Prints("has no failure rate")]);
+    folder.accept_weak("kept/small.toml");
     expect(folder.line("replay kept"), 0, &[Class("pass"), Is("/plans/0/as_recorded", "false")]);
     expect(folder.line("replay kept --present"), 0, &[Class("pass")]);
     expect(folder.line("confirm kept/small.toml --runs 2"), 3, &[Is("/answer", "too-few-seeds"), Is("/luck", "0.25")]);
@@ -76,6 +78,7 @@ fn a_kept_plan_tests_the_present_image_and_confirms_its_fix() {
 fn only_the_option_system_takes_a_changed_file() {
     let (folder, broken) = (Folder::new(""), system("command = '/here/keeper serve log --loses'", KILLS));
     keep(&folder, &broken);
+    folder.accept_weak("kept/small.toml");
     expect(folder.line("replay kept --system system.toml"), 1, &[Class("safety")]);
     folder.write("system.toml", &broken.replace("--loses", ""));
     expect(folder.line("replay kept --present"), 1, &[Prints("--system FILE")]);

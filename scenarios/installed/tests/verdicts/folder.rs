@@ -61,6 +61,13 @@ impl Folder {
         Self { explains: true, ..self }
     }
 
+    /// Lets a saved plan pass without a failure rate, which only an [explaining](Self::explaining) folder measures.
+    pub fn accept_weak(&self, plan: impl AsRef<Path>) {
+        let path = self.root().join(plan);
+        let text = fs::read_to_string(&path).expect("the plan was saved");
+        fs::write(path, text + "\n[recorded.test]\naccept-weak = true\n").expect("the plan is writable");
+    }
+
     /// A system of one server.
     pub fn with_server(arguments: &str) -> Self {
         Self::new(&format!("[node.db]\ncommand = \"/here/keeper serve {arguments}\"\n{CLIENT}"))

@@ -26,6 +26,7 @@ fn with_failure(system: &str, recover: &str, first_seed: u64) -> Folder {
     folder.write("recover", recover);
     let line = format!("run system.toml --seeds {first_seed}..200 --fail-fast --jobs 1 --out target/kept");
     expect(folder.line(&line), 1, &[]);
+    folder.accept_weak(kept_plan(&folder));
     folder
 }
 
@@ -96,6 +97,7 @@ fn a_step_that_waits_for_a_quoted_line_is_needed_only_if_the_failure_needs_it() 
         folder.write_plan(SERVER, &format!("{kill}, {waits}"));
         expect(folder.line("fuzz --plan plan.toml --seeds 1..1 --no-shrink --corpus target/c"), 1, &[]);
         let failure = fs::read_dir(folder.path("target/c/failures")).unwrap().next().unwrap().unwrap().path();
+        folder.accept_weak(failure.join("original.toml"));
         folder.write("recover", later);
         let line = format!("replay {} --system system.toml", failure.join("original.toml").display());
         expect(folder.line(&line), status, &[]);
@@ -119,6 +121,7 @@ fn a_pass_needs_the_event_of_an_await_only_if_the_failure_had_it() {
         folder.write_plan(SERVER, steps);
         expect(folder.line("fuzz --plan plan.toml --seeds 1..1 --no-shrink --corpus target/c"), 1, &[]);
         let failure = fs::read_dir(folder.path("target/c/failures")).unwrap().next().unwrap().unwrap().path();
+        folder.accept_weak(failure.join("original.toml"));
         folder.write("recover", &later);
         let line = format!("replay {} --system system.toml", failure.join("original.toml").display());
         expect(folder.line(&line), status, if status == 3 { &[Class("unarmed"), Idle(2)] } else { &[] });
@@ -133,6 +136,7 @@ fn a_pass_needs_the_machine_that_has_failed_and_no_other() {
     folder.write("recover", "");
     folder.write_plan(&format!("{worker}{SERVER}"), "{ at = '1ms', do = 'kill', node = 'db' }");
     expect(folder.line("shrink plan.toml -o small.toml"), 0, &[]);
+    folder.accept_weak("small.toml");
     folder.write("system.toml", SERVER);
     expect(folder.line("replay small.toml --system system.toml"), 3, &[Lacked(&["machine", "worker"])]);
     folder.write("job", "");
