@@ -145,6 +145,7 @@ fn in_a_released_table_neither_a_known_case_nor_a_removed_one_hides_a_failure() 
     let (folder, table) = (project(script), "[test]\ncommand = 'sh check.sh'\n");
     folder.write("system.toml", &format!("{table}[run]\nknown = ['test_old']"));
     expect(folder.line("run system.toml --seed 1"), 1, &[Fingerprint("test-passes/fails/a.py::test_new")]);
+    folder.accept_weak("target/reenact/faults-1.toml");
     let regression = "replay target/reenact/faults-1.toml --system system.toml";
     folder.write("check.sh", "echo 2 passed, 1 skipped in 0.1s");
     expect(folder.line(regression), 3, &[Lacked(&["test-cases", "3"])]);

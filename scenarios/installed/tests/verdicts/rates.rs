@@ -53,8 +53,23 @@ fn a_rate_sets_the_seeds_and_replaces_the_old_build_until_the_plan_is_edited() {
 
     let plan = fs::read_to_string(folder.path("kept.toml")).unwrap();
     folder.write("kept.toml", &plan.replace("at = \"0s\"", "at = \"1ms\""));
-    expect(folder.line(REPLAY), 0, &[Passed(11), Is(IS_WEAK, "true")]);
+    expect(folder.line(REPLAY), 3, &[Passed(11), Is(IS_WEAK, "true")]);
     expect(folder.line("confirm kept.toml --runs 1"), 3, &[Is("/answer", "no-old-build")]);
+}
+
+#[test]
+fn confirm_edits_the_plan_only_on_request() {
+    let (folder, old) = (Folder::new(SERVER).explaining(), Folder::new(""));
+    [&folder, &old].iter().for_each(|it| it.write("recover", ENDS));
+    folder.write_plan(SERVER, KILL);
+    keep_unshrunk(&folder);
+    let plan = || fs::read_to_string(folder.path("kept.toml")).unwrap();
+    let before = plan();
+    for (option, is_edited) in [("", false), ("--update", true)] {
+        let confirm = format!("confirm kept.toml --old {} {option}", old.root().display());
+        expect(folder.line(&confirm), 1, &[Is("/answer", "not-fixed")]);
+        assert_eq!(plan() != before, is_edited);
+    }
 }
 
 #[test]
@@ -66,7 +81,8 @@ fn confirm_records_a_stronger_test_that_catches_what_the_plan_misses() {
     folder.write_plan(SERVER, KILL);
     keep_unshrunk(&folder);
     folder.write("recover", "");
-    expect(folder.line(&format!("confirm kept.toml --old {}", old.root().display())), 0, &[Is("/answer", "fixed")]);
+    let confirm = format!("confirm kept.toml --update --old {}", old.root().display());
+    expect(folder.line(&confirm), 0, &[Is("/answer", "fixed")]);
 
     // Now only a repeated kill shows the bug.
     folder.write("recover", &format!("mkdir again || {ENDS}"));

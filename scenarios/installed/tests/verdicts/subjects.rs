@@ -30,6 +30,7 @@ fn with_failure() -> Folder {
     let folder = Folder::new(SYSTEM);
     write_files(&folder, "restart");
     expect(folder.line("run system.toml --seed 2"), 1, &[]);
+    folder.accept_weak(PLAN);
     folder
 }
 
