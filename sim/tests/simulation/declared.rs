@@ -190,7 +190,7 @@ fn a_failing_test_prints_a_command_that_reproduces_the_failure() {
     let (status, output) = (output.status, String::from_utf8_lossy(&output.stdout));
     assert!(output.contains("never-stores/violated"), "{line}\n{output}");
     // The first run has no trace hash, but the saved plan must have one.
-    assert!(status.success(), "{line}\n{output}");
+    assert!(status.code() == Some(1) && output.contains(", as recorded"), "{line}\n{output}");
 }
 
 #[test]
