@@ -18,7 +18,9 @@ fn failed(user: &str) -> Place {
     expect(place.command("user").args(["run", "system.toml", "--seeds", "1..8", "--fail-fast"]), 1);
     let mut files = fs::read_dir(place.work().join("target/reenact")).expect("there are results").flatten();
     let state = files.find(|file| file.path().extension().is_some_and(|ending| ending == "state"));
-    fs::copy(state.expect("a failure has a state").path(), place.work().join("plan.state")).expect("it is readable");
+    // Only its owner can read the saved file, and the tests open the state as several users.
+    let contents = fs::read(state.expect("a failure has a state").path()).expect("it is readable");
+    fs::write(place.work().join("plan.state"), contents).expect("the folder is writable");
     place
 }
 

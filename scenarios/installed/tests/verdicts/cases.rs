@@ -88,6 +88,7 @@ fn a_known_case_hides_neither_another_case_nor_a_hang_nor_a_crash() {
 fn only_a_pass_of_the_case_that_failed_is_a_fix() {
     let folder = with_cases("check saves false; check other true");
     expect(test(&folder, "--results - --seed 1", "sh check.sh"), 1, &[]);
+    folder.accept_weak("target/reenact/faults-1.toml");
     for (cases, status) in [
         ("echo 'ok - saves # SKIP'", 3),
         ("echo 'not ok - saves # TODO'", 3),

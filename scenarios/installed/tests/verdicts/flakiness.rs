@@ -94,6 +94,7 @@ fn a_saved_plan_keeps_its_time_of_day_if_the_file_no_longer_varies_it() {
     expect(folder.line(&format!("replay {kept} --system fixed.toml --seeds 5..6")), 1, &[]);
     expect(folder.run(&["confirm", kept, "--system", "fixed.toml", "--old", "."]), 1, &[Prints("not fixed")]);
     folder.write("check.sh", "date");
+    folder.accept_weak(kept);
     expect(folder.line(&format!("replay {kept} --system fixed.toml")), 0, &[]);
 }
 

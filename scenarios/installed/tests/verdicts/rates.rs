@@ -65,9 +65,10 @@ fn confirm_edits_the_plan_only_on_request() {
     keep_unshrunk(&folder);
     let plan = || fs::read_to_string(folder.path("kept.toml")).unwrap();
     let before = plan();
+    folder.write("recover", "");
     for (option, is_edited) in [("", false), ("--update", true)] {
-        let confirm = format!("confirm kept.toml --old {} {option}", old.root().display());
-        expect(folder.line(&confirm), 1, &[Is("/answer", "not-fixed")]);
+        let confirm = format!("confirm kept.toml --runs 12 --old {} {option}", old.root().display());
+        expect(folder.line(&confirm), 0, &[Is("/answer", "fixed")]);
         assert_eq!(plan() != before, is_edited);
     }
 }
