@@ -200,6 +200,7 @@ fn shuffling_finds_the_earlier_case_and_removing_the_failing_one_is_no_fix() {
     let case = &found.json["test_cases"][0];
     assert_eq!(case["why"], "it passes alone, and fails after `test_a.T.test_uses`");
 
+    folder.accept_weak(case["plan"].as_str().unwrap());
     let replay = format!("replay {} --present", case["plan"].as_str().unwrap());
     for (old, new, status) in [("pass", "1 / 1", 1), ("test_clean", "clean", 3), ("used.append(1)", "pass", 0)] {
         folder.write("test_a.py", &source.replace(old, new));
