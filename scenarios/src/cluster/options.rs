@@ -109,13 +109,13 @@ pub(super) fn store(plan: &Plan, name: &str, wipes: u64, release: &str) -> store
 
 /// The limits of a store's queues.
 pub(super) fn queues(knobs: &Knobs) -> store::QueueLimits {
-    let mut limits = store::QueueLimits::default();
-    limits.mailbox = knobs.get(knobs::QUEUE_MAILBOX) as usize;
-    limits.requests = knobs.get(knobs::QUEUE_REQUESTS) as usize;
-    limits.apply = knobs.get(knobs::QUEUE_APPLY) as usize;
-    limits.log = knobs.get(knobs::QUEUE_LOG) as usize;
-    limits.snapshots = knobs.get(knobs::QUEUE_SNAPSHOTS) as usize;
-    limits
+    store::QueueLimits {
+        mailbox: knobs.get(knobs::QUEUE_MAILBOX) as usize,
+        requests: knobs.get(knobs::QUEUE_REQUESTS) as usize,
+        apply: knobs.get(knobs::QUEUE_APPLY) as usize,
+        log: knobs.get(knobs::QUEUE_LOG) as usize,
+        snapshots: knobs.get(knobs::QUEUE_SNAPSHOTS) as usize,
+    }
 }
 
 /// The number of entries for which a leader cuts its raft log. The cut itself appends an entry: with a

@@ -50,8 +50,7 @@ fn the_verdicts_agree_with_the_known_answers() {
 
 /// The verdict and the anomalies of a file, with the options that make the checkers as lenient as those of Jepsen.
 fn judged(path: &Path, model: &str) -> (&'static str, Vec<&'static str>) {
-    let mut promise = Promise::default();
-    promise.ignores_unwritten = model.starts_with("rw-register");
+    let promise = Promise { ignores_unwritten: model.starts_with("rw-register"), ..Promise::default() };
     let level = model.split_once('/').and_then(|(_, level)| level.parse().ok());
     let mut any = match read_any(BufReader::new(File::open(path).expect("the file exists")), &promise, level) {
         Ok(any) => any,

@@ -65,14 +65,16 @@ pub enum HistoryError {
 impl HistoryChecker {
     /// Creates a checker for the guarantees that the workload's table in the system file declares.
     pub fn new(kind: Kind, declared: &workloads::Guarantees) -> Self {
-        let mut guarantees = Promise::default();
-        guarantees.level = declared.isolation;
-        guarantees.are_reads_fresh = declared.is_linearizable;
-        guarantees.delivers_once = declared.is_once;
-        guarantees.has_acknowledgements = declared.has_acknowledgements;
-        guarantees.allows_negative = declared.allows_negative;
-        guarantees.allows_lag = declared.allows_lag;
-        guarantees.lease_ns = i64::try_from(declared.ttl_ns).unwrap_or(i64::MAX);
+        let guarantees = Promise {
+            level: declared.isolation,
+            are_reads_fresh: declared.is_linearizable,
+            delivers_once: declared.is_once,
+            has_acknowledgements: declared.has_acknowledgements,
+            allows_negative: declared.allows_negative,
+            allows_lag: declared.allows_lag,
+            lease_ns: i64::try_from(declared.ttl_ns).unwrap_or(i64::MAX),
+            ..Promise::default()
+        };
 
         Self {
             has_tokens: declared.has_tokens,

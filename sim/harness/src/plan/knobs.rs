@@ -290,7 +290,7 @@ impl Knobs {
             }
             set.insert(row, (spec, value));
         }
-        Ok(Self { set, ..Self::default() })
+        Ok(Self { set })
     }
 
     /// Picks up to five knobs (settings) from `table` at random, and gives each a random value within its range.
@@ -301,7 +301,7 @@ impl Knobs {
             let row = draw.stream.below(table.len() as u64) as usize;
             set.insert(row, (&table[row], table[row].random_value(draw)));
         }
-        Self { set, ..Self::default() }
+        Self { set }
     }
 }
 

@@ -54,8 +54,7 @@ fn a_copy_may_lack_all_accounts_until_the_end() {
     ]);
     let empty_first = format!("read nil {{}}; {}", script("read! nil {}"));
     expect(Kind::Bank, |promise| promise.allows_lag = true, &[("lost", &empty_first)]);
-    let mut promise = Promise::default();
-    promise.allows_lag = true;
+    let promise = Promise { allows_lag: true, ..Promise::default() };
     assert_eq!(
         judged(Kind::Bank, &promise, &script("read nil {}")).gaps,
         ["reads without any account, which may be stale"]
@@ -83,8 +82,7 @@ fn a_loss_undoes_only_transfers() {
 #[test]
 fn the_report_says_why_a_lost_transfer_might_stay_hidden() {
     let even: String = (1..=40).map(|amount| format!("transfer a>b:{} info; ", 2 * amount)).collect();
-    let mut promise = Promise::default();
-    promise.allows_negative = true;
+    let promise = Promise { allows_negative: true, ..Promise::default() };
     for (reason, script) in [
         ("", script("transfer a>b:3 nil; transfer a>b:1 info; read! nil {a 7, b 13}")),
         ("no read has ended", "(read nil; transfer {:from a, :to b, :amount 1} nil; ) {a 0, b 1}".to_owned()),

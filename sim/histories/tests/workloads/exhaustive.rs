@@ -106,8 +106,7 @@ impl History {
             events.insert(it.began, Entry::new(process.clone(), Phase::Invoke, "txn", steps.clone()));
             events.insert(it.ended, Entry::new(process, it.phase, "txn", steps));
         }
-        let mut promise = Promise::default();
-        promise.level = level;
+        let promise = Promise { level, ..Promise::default() };
         let mut checker = Checker::new(Kind::Transactions, &promise);
         events.into_iter().try_for_each(|(line, entry)| checker.push(entry, line as u64)).expect("the events fit");
         checker.finish().expect("the events fit")

@@ -241,8 +241,7 @@ fn a_cycle_has_the_fewest_transactions_and_a_sentence_for_each_edge() {
     let cycle = [(1, 2), (2, 3), (3, 1), (4, 5), (5, 4)]
         .map(|(read, key)| format!("txn [] [[r {read} []] [append {key} 7]]"))
         .join("; ");
-    let mut promise = Promise::default();
-    promise.level = Level::Serializable;
+    let promise = Promise { level: Level::Serializable, ..Promise::default() };
     let report = judged(Kind::Transactions, &promise, &cycle);
     let text = "  G2-item: 2 transactions have no order: they miss each other's writes.
     process 3 runs T1: reads [] from key 4, appends 7 to key 5 (line 7 to 8)

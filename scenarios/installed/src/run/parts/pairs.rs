@@ -131,13 +131,15 @@ impl PairCoverage {
             if !conditions.contains(condition) || !activities.contains(activity) {
                 continue;
             }
-            let mut aim = Aim::default();
-            aim.is_pair = true;
-            aim.is_hit = true;
-            aim.situation = condition.name().to_owned();
-            aim.situations = conditions.len() as u64;
-            aim.subject = activity.name(system);
-            aim.subjects = activities.len() as u64;
+            let aim = Aim {
+                is_pair: true,
+                is_hit: true,
+                situation: condition.name().to_owned(),
+                situations: conditions.len() as u64,
+                subject: activity.name(system),
+                subjects: activities.len() as u64,
+                ..Aim::default()
+            };
             rows.push((Row::Aim(aim), 1));
         }
         for activity in activities.into_iter().filter(|_| system.members().count() > 1) {

@@ -49,10 +49,7 @@ impl Theme {
 /// Returns a row for the coverage summary, for this category of targets and the activity named `situation`. The caller
 /// fills in the remaining fields.
 fn new_row(target: Target, situation: String) -> explored::Aim {
-    let mut row = explored::Aim::default();
-    row.target = target;
-    row.situation = situation;
-    row
+    explored::Aim { target, situation, ..explored::Aim::default() }
 }
 
 /// Returns the totals for the coverage summary, such as the 9 in `tried 4 of 9 crash points`. There is one row for each

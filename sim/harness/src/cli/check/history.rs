@@ -84,10 +84,12 @@ impl Args {
 /// Reads and checks the history in `file`, prints the result, and returns the exit status. `name` is the file name to
 /// print.
 pub fn check_history(name: &str, file: impl BufRead, args: &Args) -> anyhow::Result<u8> {
-    let mut guarantees = Promise::default();
-    guarantees.ignores_unwritten = args.ignore_unwritten;
-    guarantees.allows_negative = args.negative_balances;
-    guarantees.delivers_once = args.no_redelivery;
+    let guarantees = Promise {
+        ignores_unwritten: args.ignore_unwritten,
+        allows_negative: args.negative_balances,
+        delivers_once: args.no_redelivery,
+        ..Promise::default()
+    };
     let parsed =
         reader::read_any(file, &guarantees, args.model).map_err(|error| Refused(format!("{name}: {error}")))?;
 
