@@ -82,7 +82,7 @@ fn needs_machine(file: &Path) -> Refused {
 /// It is inlined, so that the generic code of the commands gets the low optimisation of the package `reenact`.
 #[inline]
 pub fn main() -> ExitCode {
-    installed::inside().unwrap_or_else(|| cli::main_of::<Command>(&systems()))
+    installed::main_with(|| cli::main_of::<Command>(&systems()))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 pub(crate) mod phases;
 
-use harness::{Outcome, run::RunOptions};
+use harness::{Outcome, evidence::Row, limits::Limit, run::RunOptions};
 
 use crate::{
     check::deadlines,
@@ -25,9 +25,11 @@ pub fn run(plan: &Plan, options: &RunOptions) -> Outcome {
             + setup.converge_within.duration()
             + deadlines::longest_limit(&plan.knobs),
     };
-    sim_env::run(plan, options, &config, |run| {
+    let mut outcome = sim_env::run(plan, options, &config, |run| {
         let cluster = Cluster::new(&run);
         let admin = AdminClient::start(&cluster);
         sim_env::runner::phases(StoreHooks::new(cluster, admin))
-    })
+    });
+    outcome.evidence.set(Row::Limit(Limit::StoreDeadlines), 1);
+    outcome
 }

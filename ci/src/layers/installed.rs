@@ -23,7 +23,6 @@ const LAYERS: &[&str] = &[
     "run/core",
     "migrate/tests",
     "migrate/fingerprints",
-    "migrate/test_output",
     "check",
     "client",
     "runners",

@@ -21,6 +21,7 @@
 //! | `cas_mismatch` | finds a `cas` that wrongly reported a mismatch |
 //! | `history_checker` | feeds a workload's operations to the `histories` crate |
 //! | `state` | compares the system's state before and after a fault, for a `survives` invariant |
+//! | `unstated` | checks a finished run for the guarantees that the system file leaves open |
 //! | `evidence` | tracks which parts of the system file a run exercised |
 
 mod acknowledged;
@@ -34,6 +35,7 @@ mod linearizable;
 pub mod shards;
 mod single_event;
 pub mod state;
+pub mod unstated;
 mod workload;
 
 use harness::{check::CheckSpec, verdict::Class};

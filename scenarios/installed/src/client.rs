@@ -264,14 +264,14 @@ fn run_command(
     drop(exit_sender);
     let timed_out = watchdog.join().unwrap_or(true);
 
-    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stdout = machine::decode_exactly(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     let summary =
         || log_tail::summarize_output(&format!("{stdout}\n{stderr}")).unwrap_or_else(|| frozen::NO_OUTPUT.to_owned());
     Ok(if timed_out {
         Err(CommandFailure { status: None, message: frozen::timed_out(format_args!("{timeout:?}"), &summary()) })
     } else if output.status.success() {
-        Ok(CommandOutput { stdout: stdout.into_owned(), has_stderr: !stderr.trim().is_empty() })
+        Ok(CommandOutput { stdout, has_stderr: !stderr.trim().is_empty() })
     } else {
         Err(CommandFailure { status: output.status.code(), message: summary() })
     })

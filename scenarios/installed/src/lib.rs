@@ -22,7 +22,7 @@
 //! | `runners` | recognises test runners, such as pytest, and reads their results |
 //! | `facts` | the events that programs and clients cause, the events that relax a checker, and the fixed phrases in fingerprints |
 //! | `spec` | parses system files and compose files, and defines the steps and knobs of plans |
-//! | `migrate` | reads what earlier releases stored; `fingerprints` and `test_output` in it lie just above `check` |
+//! | `migrate` | reads what earlier releases stored; `fingerprints` in it lies just above `check` |
 //! | `log_tail` | finds the cause of an exit or a crash in the last lines of a log |
 //!
 //! Verdicts rely on three mechanisms. `spec/obligations` lists what must happen before a pass counts. `facts/excuse`
@@ -51,7 +51,7 @@ pub use self::{
         coverage::Args as CoverageArgs,
         doctor::check_host as doctor,
         enter::Args as EnterArgs,
-        entry_points::{alone, inside, system},
+        entry_points::{alone, main_with, system},
         init::Args as InitArgs,
         open::Args as OpenArgs,
         test::Args as TestArgs,

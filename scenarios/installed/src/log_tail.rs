@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `classify` | recognises fatal errors and setup mistakes by their keywords |
 //! | `crash_report` | parses what language runtimes print for a panic or an uncaught exception |
-//! | `cases` | guesses the failed test cases from a test runner's output |
+//! | `cases` | counts the test cases in a test runner's output |
 //! | `files` | extracts file names from a line |
 //! | `threads` | recognises panics and exceptions that end only one thread |
 
@@ -24,7 +24,7 @@ use serde_json::Value;
 
 use self::classify::{contains_any, is_source_location, reports_fatal_error};
 pub use self::{
-    cases::{PytestSummary, cases_run, count_in_summary, failed_cases},
+    cases::{PytestSummary, cases_run, count_in_summary},
     classify::{is_setup_mistake, may_be_setup_mistake, reports_error, suggests_root_problem},
     crash_report::{CrashReport, CrashReportParser, names_network_error},
     files::file_clause,

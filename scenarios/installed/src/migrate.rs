@@ -5,11 +5,9 @@
 //! | `system_file` | the old names of keys and values |
 //! | `plan` | the keys, knobs and steps that plans may still contain |
 //! | `fingerprints` | what a failure was about, for a plan without `[recorded.failure]` |
-//! | `test_output` | the failed cases of a `[test]` table without `surroundings` |
 
 pub mod fingerprints;
 pub mod plan;
 pub mod system_file;
-pub mod test_output;
 #[cfg(test)]
 mod tests;

@@ -380,7 +380,7 @@ def events() -> Iterator[Event]:
 
     def report() -> None:
         sys.stdout.flush()
-        os.write(_OUTPUT, f"\n{len(_checked_events)}\n".encode())
+        os.write(_OUTPUT, f"\n{len(_checked_events)} handles-null\n".encode())
 
     def parse(line: bytes) -> Event:
         event = json.loads(line)

@@ -49,6 +49,7 @@ pub mod generator;
 mod halted;
 mod job;
 pub mod jump_counter;
+mod limits;
 mod observed;
 mod once;
 mod parts;
@@ -163,8 +164,9 @@ fn hide_secrets(plan: &Plan<Installed>, mut result: Outcome) -> Outcome {
     if !mask.is_empty() {
         result.change_texts(&|text| mask.hide(text));
     }
-    if let Some(written) = &mut result.written {
-        written.limit_saved(mask.saved_hashes(&plan.setup));
+    // A program may write any withheld value, in any encoding.
+    if let Some(written) = result.written.as_mut().filter(|_| secrets::withholds_values(&plan.setup)) {
+        written.keep_out_of_plans();
     }
     result
 }
@@ -252,6 +254,7 @@ fn run_checked(
             run = run_awaiting_loops(plan, options, new_tolerant_job);
         }
         run.write_events(options);
+        limits::record(plan, &mut run.result);
         (run.result, run.questions)
     })
 }

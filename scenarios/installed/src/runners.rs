@@ -36,13 +36,12 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     lines::rust_program_name,
-    report::{TestReport, clean_output_line, excerpt, without_colours},
-    results::{ResultCollector, ResultFiles, ResultsError, read_result_files, site_outside_cases},
+    report::{TestReport, clean_output_line, without_colours},
+    results::{ResultCollector, ResultFiles, ResultsError, read_result_files},
     scripts::GO_TEST,
     selection::Selector,
-    summaries::detect_hidden_failure,
 };
-use crate::spec::test::{EnvironmentMode, Test, shell_join};
+use crate::spec::test::{Test, shell_join};
 
 /// The environment variable that gives a test command the path of the results directory, where its runner writes the
 /// outcome of each case.
@@ -306,17 +305,11 @@ impl Runner {
     }
 
     /// Returns the user's test command, extended with the options, variables and shell code that collect the result of
-    /// each case. A `[test]` table from an earlier release, which lacks the `surroundings` key, gets none of them.
-    /// In either case, a pipeline fails if any of its commands does.
+    /// each case. A pipeline fails if any of its commands does.
     pub fn instrumented_command(test: &Test) -> String {
-        let line = pipes::command_line(test);
-        if test.environment_mode == EnvironmentMode::Released {
-            return line;
-        }
-
         let (runner, index) = Self::detect(test);
         let command = match (runner.options)(&test.command_words) {
-            "" => line,
+            "" => pipes::command_line(test),
             options => format!(
                 "{} {options} {}",
                 shell_join(&test.command_words[..=index]),

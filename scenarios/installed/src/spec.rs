@@ -40,6 +40,7 @@ pub mod repin;
 pub mod secrets;
 pub mod settings;
 mod setup;
+mod stale;
 pub mod steps;
 pub mod terms;
 pub mod test;

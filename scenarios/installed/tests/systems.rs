@@ -190,7 +190,8 @@ fn random_commands_pass_on_redis_and_a_changed_log_fails() {
 #[test]
 #[ignore = "slow: it needs servers"]
 fn the_generator_learns_from_redis_and_its_commands_change_the_state() {
-    let system = System::new("redis-commands.toml").with("node.redis.count = 1\nrun.known = 'survives/*/data: stream'");
+    let system =
+        System::new("redis-commands.toml").with("node.redis.count = 1\nrun.known = 'survives/*/data: stream*'");
     expect(&mut system.run("rewrite-log --seed 1"), 0, &["`survives` checked"]);
 }
 

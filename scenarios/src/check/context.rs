@@ -111,6 +111,15 @@ struct ClockSegment {
 }
 
 impl harness::system::Context<Store> for CheckContext {
+    const PARTIAL_WITHOUT_PLAN: &'static [&'static str] = &[
+        "counters-never-fall",
+        "force-leader-commits",
+        "majority-takes-writes",
+        "steps-match-their-epoch",
+        "store-commands-take-effect",
+        "timestamps-grow",
+    ];
+
     fn new(header: &Header, checks: &[&'static CheckSpec<Store>]) -> CheckContext {
         let with_reference = checks.iter().any(|spec| needs_reference(spec.name));
         let reference = with_reference.then(|| Reference::new(header.whole));

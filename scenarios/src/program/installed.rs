@@ -88,8 +88,8 @@ pub fn doctor() -> Result<u8, Refused> {
     Err(needs_machine(Path::new("a system file")))
 }
 
-pub fn inside() -> Option<ExitCode> {
-    None
+pub fn main_with(command_line: fn() -> ExitCode) -> ExitCode {
+    command_line()
 }
 
 pub fn system() -> Option<&'static AnySystem> {

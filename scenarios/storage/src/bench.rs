@@ -30,7 +30,7 @@ impl Args {
         let plans: Vec<Plan<Tested>> = plans.filter(|plan| run_in_machine(plan).is_ok()).collect();
         anyhow::ensure!(!plans.is_empty(), "every run fails, so there is nothing to measure; `run ext4` shows why");
         let [simulated, real] =
-            meter::medians(self.repeat, |_| anyhow::Ok([speed(&plans, run_in_machine)?, speed(&plans, run_outside)?]))?;
+            meter::medians(self.repeat, |_| anyhow::Ok([simulated_speed(&plans)?, real_speed(&plans)?]))?;
         output::print(&format!(
             "A cycle opens the store, reads it, commits some batches and ends by a power loss.\n\
              simulated machine  {:>6.0} cycles per CPU second\n\
@@ -45,12 +45,12 @@ impl Args {
     }
 }
 
-/// Runs all plans, and returns the cycles per CPU second.
-fn speed(plans: &[Plan<Tested>], run: fn(&Plan<Tested>) -> anyhow::Result<usize>) -> anyhow::Result<f64> {
+/// Runs all plans in the simulated machine, and returns the cycles per CPU second.
+fn simulated_speed(plans: &[Plan<Tested>]) -> anyhow::Result<f64> {
     let before = meter::cpu_seconds_of_children()?;
     let mut cycles = 0;
     for plan in plans {
-        cycles += run(plan).with_context(|| format!("seed {}", plan.seed))?;
+        cycles += run_in_machine(plan).with_context(|| format!("seed {}", plan.seed))?;
     }
     Ok(cycles as f64 / (meter::cpu_seconds_of_children()? - before).max(0.01))
 }
@@ -66,13 +66,20 @@ fn run_in_machine(plan: &Plan<Tested>) -> anyhow::Result<usize> {
     Ok(run::jobs(plan)?.len())
 }
 
-/// Does the same work in a temporary folder of the real file system.
-fn run_outside(plan: &Plan<Tested>) -> anyhow::Result<usize> {
+/// Does the same work in a temporary folder of the real file system, and returns the cycles per CPU second.
+fn real_speed(plans: &[Plan<Tested>]) -> anyhow::Result<f64> {
     let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let jobs = run::jobs(plan)?;
-    for job in &jobs {
-        let output = worker::run_native(job, folder.path())?;
-        anyhow::ensure!(output.status.success(), "the library fails on the real file system");
+    let mut jobs = Vec::new();
+    for plan in plans {
+        std::fs::create_dir(folder.path().join(plan.seed.to_string()))?;
+        jobs.extend(run::jobs(plan)?.into_iter().map(|job| (plan.seed.to_string(), job)));
     }
-    Ok(jobs.len())
+    let cpu_seconds = |jobs| {
+        let before = meter::cpu_seconds_of_children()?;
+        let finished = worker::run_native(folder.path(), jobs)?;
+        anyhow::ensure!(finished.is_success, "the library fails on the real file system: {}", finished.errors);
+        Ok(meter::cpu_seconds_of_children()? - before)
+    };
+    // Setting up the isolation is not part of the work.
+    Ok(jobs.len() as f64 / (cpu_seconds(&jobs)? - cpu_seconds(&[])?).max(0.01))
 }

@@ -39,7 +39,7 @@ pub use system::Tested;
 pub fn main<S: Storage>() -> ExitCode {
     match machine::role() {
         machine::Role::Outside => command_line(),
-        machine::Role::Control => run::control(),
+        machine::Role::Control => machine::native::Confined::inside().unwrap_or_else(run::control),
         machine::Role::Program => worker::run::<S>(Path::new(machine::DISK)),
         machine::Role::Native => worker::run::<S>(Path::new(".")),
     }

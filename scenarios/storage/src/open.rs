@@ -3,7 +3,10 @@
 //! It writes out the files that the power loss left. If the library fails on them here too, the simulated machine is
 //! not the cause, and the library's maintainers can use the directory to reproduce the bug.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+};
 
 use anyhow::Context as _;
 use harness::{
@@ -55,11 +58,12 @@ struct Opened {
 
 fn open(seed: u64, folder: &Path) -> anyhow::Result<Opened> {
     let job = Job { seed, steps: Vec::new(), has_faults: false };
-    let output = worker::run_native(&job, folder).context("cannot start the library")?;
-    let text = String::from_utf8_lossy(&output.stdout);
+    let output = worker::run_native(folder, &[(".".to_owned(), job)]).context("cannot start the library")?;
+    let _ = io::stderr().write_all(output.errors.as_bytes());
     // The library may print lines of its own.
-    let reports = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
-    Ok(Opened { reports, has_succeeded: output.status.success(), end: output.status.to_string() })
+    let reports = output.output.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+    let end = output.errors.lines().last().unwrap_or_default().to_owned();
+    Ok(Opened { reports, has_succeeded: output.is_success, end })
 }
 
 /// The failure of the library, in words.

@@ -10,7 +10,9 @@ use std::{process::ExitCode, sync::Arc};
 use harness::{
     Body, GenerateOptions, Outcome, Plan, RunOptions, Seed,
     event::Header,
+    evidence::Row,
     isolated::{Answer, Request, defects::SYNCS_DO_NOTHING},
+    limits::Limit,
     plan::When,
     recorder::{EventRecorder, Stamp},
     run::{Ended as RunEnded, Failure},
@@ -60,21 +62,33 @@ const USER: u32 = 1000;
 /// The seeds that a test runs with each scenario.
 const TEST_SEEDS: u64 = 10;
 
-/// Runs a few plans of each scenario of `kill` and `ext4`, and panics with a report if one fails.
-/// `path` is that of the test, with its crate.
+/// The seeds within which a store must lose data if its syncs do nothing. Most need only the first.
+const CANARY_SEEDS: u64 = 20;
+
+/// Runs a few plans of each of `kill`, `ext4` and `faults`, and panics with a report if one fails. It also panics if
+/// the store survives syncs that do nothing. `path` is that of the test, with its crate.
 pub fn test(path: &str) {
     let name = path.split_once("::").map_or(path, |(_, name)| name);
     let arguments = [name, "--exact", "--nocapture", "--test-threads=1"];
-    for scenario in [&Tested::KILL, &Tested::EXT4] {
+    let verdict = |plan: &_| ask(plan, &RunOptions::default(), false, &arguments).outcome.verdict;
+    for scenario in [&Tested::KILL, &Tested::EXT4, &Tested::FAULTS] {
         for seed in 0..TEST_SEEDS {
             let plan = (scenario.generate)(seed, &GenerateOptions::default());
-            let verdict = ask(&plan, &RunOptions::default(), false, &arguments).outcome.verdict;
+            let verdict = verdict(&plan);
             if verdict.class != Class::Pass {
                 let why = ask(&plan, &RunOptions::default(), true, &arguments).more.join("\n");
                 panic!("{}: {}: {}\n{why}\nThe plan:\n{plan}", verdict.class, verdict.check, verdict.detail);
             }
         }
     }
+
+    let without_syncs = GenerateOptions { defects: vec![SYNCS_DO_NOTHING.id().to_owned()] };
+    assert!(
+        (0..CANARY_SEEDS).any(|seed| verdict(&(Tested::EXT4.generate)(seed, &without_syncs)).class.is_violation()),
+        "the store passes with the defect `{}` too, so the test proves nothing; let `commit` sync the store's files, \
+         and `read` read them",
+        SYNCS_DO_NOTHING.id()
+    );
 }
 
 /// `explain` says whether the answer explains a failure.
@@ -188,7 +202,8 @@ fn run(plan: &Plan<Tested>, request: &Request<bool>) -> Result<Answer<Vec<String
     let mut machine = Machine::new()?;
     let failure = run.all(&mut machine, incarnations)?;
     run.recorder.finish(run.stamp(run.now_ns));
-    let recorded = run.recorder.recorded();
+    let mut recorded = run.recorder.recorded();
+    recorded.evidence.set(Row::Limit(Limit::StorageFaults), 1);
     let failed = failure.as_ref().map(|failure| failure.check.to_owned());
     let failed = failed.or_else(|| recorded.violation.as_ref().map(|record| record.violation.rule.clone()));
     let explanation = match failed {

@@ -5,16 +5,19 @@
 
 use std::{
     fmt,
-    fs::File,
-    io::{self, Read as _, Write as _},
+    fs::{self, File},
+    io::{Read as _, Write as _},
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
-    process::{Command, ExitCode, Output, Stdio},
+    process::{Command, ExitCode},
     time::{Duration, Instant},
 };
 
-use harness::{Seed, cli::output};
-use machine::Role;
+use harness::{Seed, cli::output, pool::disks};
+use machine::{
+    Role,
+    native::{Confined, Finished},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::library::{self, Error, Storage};
@@ -97,14 +100,23 @@ pub fn run<S: Storage>(folder: &Path) -> ExitCode {
     }
 }
 
-/// Does a job on the real system, in a process of its own with a store in this folder. Returns the
-/// output, which has the reports.
-pub fn run_native(job: &Job, folder: &Path) -> io::Result<Output> {
-    let mut command = Command::new("/proc/self/exe");
+/// Does jobs on the real kernel until one fails, each in a process of its own. A job's store is in the subdirectory of
+/// `folder` that comes with it. The library can change no other file of the host, and reach none of its servers. The
+/// output has the reports.
+pub fn run_native(folder: &Path, jobs: &[(String, Job)]) -> anyhow::Result<Finished> {
+    let mut script = String::new();
+    for (store, job) in jobs {
+        let on_failure = r#"{ echo "exit status: $?" >&2; exit 1; }"#;
+        script += &format!("cd \"$2/{store}\" && \"$1\" <<'END' || {on_failure}\n{job}\nEND\n");
+    }
+    let scripts = disks::private_directory()?;
+    let (scripts, folder) = (scripts.path().canonicalize()?, folder.canonicalize()?);
+    fs::write(scripts.join("jobs.sh"), script)?;
+
+    let mut command = Command::new("/bin/sh");
+    command.arg(scripts.join("jobs.sh")).arg(std::env::current_exe()?).arg(&folder).current_dir(&folder);
     machine::set_role(&mut command, Role::Native);
-    let mut child = command.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    child.stdin.take().expect("it is piped").write_all(job.to_string().as_bytes())?;
-    child.wait_with_output()
+    Ok(Confined { writable: vec![folder, scripts], ..Confined::default() }.run(&command)?)
 }
 
 fn report(report: &Report) {

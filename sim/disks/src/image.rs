@@ -106,6 +106,12 @@ impl Disk {
         (self.visible, self.durable) = (kept.clone(), kept);
     }
 
+    /// Takes away all access to the top directory, except that of its owner.
+    pub fn into_private(mut self) -> Self {
+        self.nodes.entry(self.root).and_modify(|root| root.mode &= !0o077);
+        self
+    }
+
     /// Makes the files in an empty folder. Returns the disk with the inodes that the files got.
     pub fn lay_out(self, folder: &Path) -> io::Result<Self> {
         self.lay_out_with(folder, &Salvaged::default())

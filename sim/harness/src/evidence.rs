@@ -123,6 +123,14 @@ pub enum Row {
     FinishedInAbsence(String, bool),
     /// The step with this number (from 1) suspended a thread, but nothing else ran on its machine meanwhile.
     HeldAlone(usize),
+    /// This limit applies to the run.
+    Limit(crate::limits::Limit),
+    /// The run passed only if the system does not guarantee something that its file leaves open. The term's first name
+    /// is the key that must say so.
+    Unstated(Term),
+    /// The system file names this obligation explicitly, and the run could have met it. Once a search has this many
+    /// such runs, one must have.
+    Required(Term, u64),
 }
 
 /// How a client operation ended.

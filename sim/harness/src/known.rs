@@ -6,6 +6,8 @@
 //! (values that the plan picked from the system file). An entry with a cause accepts only the runs that include all of
 //! its ingredients. A `caused by` part counts as an ingredient once a control run has confirmed it; see `fault`.
 //!
+//! An entry without a cause must name details of the failure, since all lost writes, for example, share a fingerprint.
+//!
 //! `entry` parses an entry, and `pattern` compares the part before the cause with fingerprints.
 
 mod entry;
@@ -98,8 +100,7 @@ pub fn may_accept(entries: &[KnownEntry], fingerprint: &str) -> bool {
     entries.iter().any(|entry| entry.is_class() || entry.matches_without_aimed_fault(fingerprint))
 }
 
-/// Whether a `known` entry without a `when` clause matches this fingerprint. The failure is then known whatever else
-/// happens, so a run can rely on the answer before it ends.
+/// Whether a `known` entry accepts this fingerprint whatever else happens, so that a run can rely on it before it ends.
 pub fn always_accepts(entries: &[KnownEntry], fingerprint: &str) -> bool {
     entries.iter().any(|entry| entry.always_accepts(fingerprint))
 }

@@ -23,6 +23,7 @@
 //! | [`properties`] | sums up the results of the assertions in the programs under test |
 //! | [`explored`] | sums up which crash points and other fault targets the runs hit |
 //! | [`obligations`] | sums up which declarations of a system file the runs exercised |
+//! | [`limits`] | the kinds of bugs that a pass does not rule out |
 //! | [`fact_shares`] | detects events that became much rarer than in a baseline |
 //! | [`costs`] | compares the costs of the same plans on two builds |
 //! | [`cases`] | the results of the test cases in a user's test suite |
@@ -79,6 +80,7 @@ pub mod generate;
 pub mod invocation;
 pub mod isolated;
 mod known;
+pub mod limits;
 pub mod losses;
 pub mod migrate;
 pub mod notices;

@@ -14,6 +14,12 @@ use crate::{
     text::{counted, inline},
 };
 
+/// The number of runs that `run` gives each scenario by default. Fewer may miss anything by chance.
+pub const DEFAULT_RUNS: u64 = 20;
+
+/// The number of runs after which a campaign must have reached even a rare step.
+pub const CAMPAIGN_RUNS: u64 = 200;
+
 /// Something that a system file declares and that at least one run must exercise, such as a fault or an admin command,
 /// together with its state after a set of runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -141,6 +147,16 @@ pub(crate) fn from_evidence(system: &AnySystem, evidence: &evidence::Evidence) -
 /// They make a command exit with status 3.
 pub(crate) fn impossible(obligations: &[Obligation]) -> impl Iterator<Item = &Obligation> {
     obligations.iter().filter(|obligation| obligation.state == ObligationState::CannotBeMet)
+}
+
+/// Returns the unmet obligations that the system file names explicitly, and that enough runs could have met.
+pub(crate) fn overdue<'a>(obligations: &'a [Obligation], evidence: &evidence::Evidence) -> Vec<&'a Obligation> {
+    let is_due = |obligation: &Obligation| {
+        evidence.rows().any(
+            |(row, runs)| matches!(row, Row::Required(term, runs_min) if *term == obligation.term && runs >= *runs_min),
+        )
+    };
+    obligations.iter().filter(|obligation| obligation.state == ObligationState::Unmet && is_due(obligation)).collect()
 }
 
 /// Returns summary lines that name each part of the system file that no run exercised, such as a fault or an admin

@@ -14,6 +14,7 @@
 //! | `vocabulary` | the names that a plan may use |
 //! | `field`, `parse`, `print`, `error`, `spaces` | the text format |
 //! | `recorded`, `recorded_failure`, `needs`, `measured`, `files` | the `[recorded]` table and its subtables |
+//! | `required` | the steps that must take effect |
 //! | `review` | mistakes and hints that the parser does not report |
 
 pub mod action;
@@ -30,6 +31,7 @@ mod print;
 pub mod quantity;
 pub mod recorded;
 mod recorded_failure;
+pub(crate) mod required;
 mod review;
 pub(crate) mod spaces;
 pub mod step;

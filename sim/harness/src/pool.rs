@@ -421,7 +421,7 @@ impl Pool {
         stop: &AtomicBool,
     ) -> std::io::Result<Option<FinishedJob>> {
         // Without a temporary directory, the verdict still counts.
-        let create = || tempfile::Builder::new().prefix("reenact-disks-").tempdir().ok();
+        let create = || disks::private_directory().ok();
         let directory = (self.keeps_disks && self.system.needs_system_file).then(create).flatten();
         let job = Job { disks_directory: directory.as_ref().map(|it| it.path().to_owned()), ..job.clone() };
         let Some(mut done) = self.run_retrying_if_killed(worker, &job, stop)? else { return Ok(None) };

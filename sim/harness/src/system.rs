@@ -294,6 +294,9 @@ impl Topic for () {
 
 /// The state that all checkers share. The harness updates it with each event before any checker sees that event.
 pub trait Context<S: System>: Send {
+    /// The checkers that skip some of their rules without [`Self::configure`].
+    const PARTIAL_WITHOUT_PLAN: &'static [&'static str] = &[];
+
     /// Creates the state before the first event. `checks` are the checkers that are enabled in this run.
     fn new(header: &Header, checks: &[&'static CheckSpec<S>]) -> Self;
 

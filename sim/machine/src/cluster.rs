@@ -165,6 +165,7 @@ pub struct Cluster {
     real_etc: RealEtc,
     /// The processes that died of a signal since the last call of [`Cluster::take_deaths`].
     deaths: Vec<Death>,
+    failed_exits: Vec<(ProgramId, u64)>,
     executions: Vec<Execution>,
     /// The lines that programs wrote to [`NOTES`].
     notes: notes::Notes,
@@ -236,6 +237,7 @@ impl Cluster {
             here_in_tmp,
             real_etc: machine.real_etc,
             deaths: Vec::new(),
+            failed_exits: Vec::new(),
             executions: Vec::new(),
             notes: notes::Notes::default(),
             roots: roots::Roots::default(),

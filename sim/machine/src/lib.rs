@@ -93,8 +93,9 @@ pub use self::{
     },
     digest::Snapshot,
     isolate::notice_children,
+    output::decode_exactly,
     program::Program,
-    root::accounts::users,
+    root::{accounts::users, disk_layers::remove_layers_of_killed_runs},
     workspace::{Shell, Workspace},
 };
 

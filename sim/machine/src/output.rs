@@ -3,7 +3,10 @@
 //! A write can end in the middle of a character, for example when a stdio buffer fills up, so writes cannot be decoded
 //! one by one.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+};
 
 /// Decodes many interleaved output streams as UTF-8, and joins characters that are split across writes.
 ///
@@ -12,11 +15,28 @@ use std::collections::BTreeMap;
 pub struct Decoder {
     /// For each writer and descriptor, the first bytes of a character whose remaining bytes have not been written yet.
     incomplete: BTreeMap<(usize, u64), Vec<u8>>,
+    /// The writers whose standard output is compared, so that different bytes must give different text.
+    exact_writers: BTreeSet<usize>,
+}
+
+/// Decodes UTF-8, and writes each invalid byte as `less` does: `<FE>`. Unlike a backslash, that is valid in JSON.
+pub fn decode_exactly(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        text += chunk.valid();
+        chunk.invalid().iter().for_each(|byte| write!(text, "<{byte:02X}>").expect("a String takes every write"));
+    }
+    text
 }
 
 impl Decoder {
+    /// Uses [`decode_exactly`] for a writer's standard output.
+    pub fn keep_bytes(&mut self, writer: usize) {
+        self.exact_writers.insert(writer);
+    }
+
     /// Returns the characters that one write completes, and keeps an unfinished last character for the next write.
-    /// Invalid UTF-8 becomes U+FFFD.
+    /// By default, invalid UTF-8 becomes U+FFFD, which is what fingerprints have.
     pub fn decode(&mut self, writer: usize, descriptor: u64, written: &[u8]) -> String {
         let mut bytes = self.incomplete.remove(&(writer, descriptor)).unwrap_or_default();
         bytes.extend_from_slice(written);
@@ -31,13 +51,24 @@ impl Decoder {
             let tail_start = bytes.len() - invalid_tail.len();
             self.incomplete.insert((writer, descriptor), bytes.split_off(tail_start));
         }
-        String::from_utf8_lossy(&bytes).into_owned()
+        self.decode_invalid(writer, descriptor, &bytes)
     }
 
-    /// Forgets a process or program that exited. Returns the descriptors on which it left a character unfinished.
-    pub fn finish_writer(&mut self, writer: usize) -> Vec<u64> {
-        let unfinished = self.incomplete.extract_if((writer, 0)..=(writer, u64::MAX), |_, _| true);
-        unfinished.map(|((_, descriptor), _)| descriptor).collect()
+    fn decode_invalid(&self, writer: usize, descriptor: u64, bytes: &[u8]) -> String {
+        if descriptor == libc::STDOUT_FILENO as u64 && self.exact_writers.contains(&writer) {
+            decode_exactly(bytes)
+        } else {
+            String::from_utf8_lossy(bytes).into_owned()
+        }
+    }
+
+    /// Forgets a process or program that exited. Returns the descriptors on which it left a character unfinished, each
+    /// with the text for those bytes.
+    pub fn finish_writer(&mut self, writer: usize) -> Vec<(u64, String)> {
+        let unfinished: Vec<_> = self.incomplete.extract_if((writer, 0)..=(writer, u64::MAX), |_, _| true).collect();
+        let decode =
+            |((_, descriptor), bytes): (_, Vec<u8>)| (descriptor, self.decode_invalid(writer, descriptor, &bytes));
+        unfinished.into_iter().map(decode).collect()
     }
 }
 

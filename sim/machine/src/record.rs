@@ -205,9 +205,8 @@ pub fn read(record: &[u8]) -> Vec<Entry> {
         if let Operation::Output { descriptor, text } = operation {
             let incomplete =
                 incomplete_by_process.entry(*process).or_insert_with(|| decoder.finish_writer(*process as usize));
-            if let Some(index) = incomplete.iter().position(|other| other == descriptor) {
-                incomplete.remove(index);
-                text.push(char::REPLACEMENT_CHARACTER);
+            if let Some(index) = incomplete.iter().position(|(other, _)| other == descriptor) {
+                *text += &incomplete.remove(index).1;
             }
         }
     }

@@ -131,6 +131,7 @@ pub fn resize(task: &mut Task, inode: u64, length: u64) {
 /// only while a fault has stalled the machine's disk.
 pub fn wait_for_sync(task: &mut Task, has_work: bool) {
     let until_ns = task.kernel.sync_end_ns(has_work);
+    waits::until_stall_ends(task);
     waits::until(task, until_ns);
 }
 

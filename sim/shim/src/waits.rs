@@ -10,7 +10,7 @@ use crate::{
     calls::{net, timers},
     deadlines,
     kernel::{
-        pace::HOLD_WAIT,
+        pace::{HOLD_WAIT, STALLED_SYNC_WAIT},
         schedule::{Key, Wait, WaitKind},
     },
     prelude::*,
@@ -83,6 +83,16 @@ pub fn until_hold_ends(task: &mut Task, until_ns: u64) {
     while task.now_ns() < until_ns && task.kernel.hold_release_count() == releases_at_start {
         task.schedule().wait(HOLD_WAIT, until_ns);
         turn::pass(task);
+    }
+}
+
+/// Sleeps while the machine's disk is stalled. A stall that begins meanwhile does not prolong the wait.
+pub fn until_stall_ends(task: &mut Task) {
+    let mut until_ns = task.kernel.stall_end_ns();
+    while task.now_ns() < until_ns {
+        task.schedule().wait(STALLED_SYNC_WAIT, until_ns);
+        turn::pass(task);
+        until_ns = until_ns.min(task.kernel.stall_end_ns());
     }
 }
 

@@ -40,7 +40,7 @@ use self::scope::Sources;
 pub use self::{
     keys::{KEYS, Use},
     mounts::{Mount, Source},
-    scope::{Reference, is_secret, references},
+    scope::{Reference, is_outline, is_secret, outline, references},
     service::{Condition, Service},
     variables::Variables,
     yaml::{Node, Place, Value},

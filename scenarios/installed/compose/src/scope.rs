@@ -1,8 +1,8 @@
 //! The variables that a compose file can use, and the references that replace their values in plans.
 //!
 //! Values from the environment and from env files may be passwords. A *reference* contains only the variable's name,
-//! its file and four digits of a hash, as in `${env:PASSWORD:3f2a:.env}`. The digits reveal that a value changed. They
-//! would also rule out most wrong guesses of a password, so they are zeros for a variable that is named like a secret.
+//! its file and the [`outline`] of its value, as in `${env:MODE:4-bytes:.env}`. It has no hash, with which anyone could
+//! test guesses. A variable that is named like a secret has no outline either.
 
 use std::{
     collections::BTreeSet,
@@ -66,8 +66,8 @@ impl Sources<'_> {
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"./_-".contains(byte);
         let escaped = |byte: &u8| if is_plain(byte) { char::from(*byte).to_string() } else { format!("%{byte:02x}") };
         let file: String = file.to_string_lossy().as_bytes().iter().map(escaped).collect();
-        let digits = if is_secret(name, value) { "0000".to_owned() } else { hash(name, value) };
-        format!("{kind}{name}:{digits}:{file}}}")
+        let outline = if is_secret(name, value) { "0000".to_owned() } else { outline(value) };
+        format!("{kind}{name}:{outline}:{file}}}")
     }
 }
 
@@ -76,14 +76,29 @@ pub fn is_secret(name: &str, value: &str) -> bool {
     const ENDINGS: [&str; 10] =
         ["PASSWORD", "PASSWD", "PASS", "PWD", "PASSPHRASE", "SECRET", "TOKEN", "KEY", "AUTH", "CREDENTIALS"];
     let name = name.to_ascii_uppercase();
-    ENDINGS.iter().any(|ending| name.ends_with(ending)) && !value.starts_with(['/', '.', '~'])
+    ENDINGS.iter().any(|ending| name.ends_with(ending)) && !is_path(value)
 }
 
-/// Sixteen bits of FNV-1a.
-fn hash(name: &str, value: &str) -> String {
-    let add = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    let hash = name.bytes().chain(value.bytes()).fold(0x811c_9dc5, add);
-    format!("{:04x}", (hash ^ hash >> 16) as u16)
+/// Whether a value is a path. One in a container does not exist on the host, so its form must tell it from a token.
+fn is_path(value: &str) -> bool {
+    let Some(rest) = value.strip_prefix(['/', '.', '~']) else { return false };
+    let has_parts = rest.contains('/') || (value.starts_with('/') && rest.contains('.'));
+    let is_plain = rest.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    let may_be_base64 = value.contains(char::is_uppercase) && !value.contains(['.', '_', '-', '~']);
+    (has_parts && is_plain && !may_be_base64) || Path::new(value).exists()
+}
+
+/// Describes a value well enough to notice most changes, without helping anyone to guess it. That is its length, as in
+/// `4-bytes`, unless it is a digit or a boolean, as in `is-off`.
+pub fn outline(value: &str) -> String {
+    let is_digit = matches!(value.as_bytes(), [b'0'..=b'9']);
+    let is_boolean = ["true", "false", "yes", "no", "on", "off"].contains(&&*value.to_ascii_lowercase());
+    if is_digit || is_boolean { format!("is-{value}") } else { format!("{}-bytes", value.len()) }
+}
+
+/// Whether `text` has the form of an [`outline`].
+pub fn is_outline(text: &str) -> bool {
+    text.starts_with("is-") || text.ends_with("-bytes")
 }
 
 /// A variable to which a text refers.
@@ -99,8 +114,8 @@ pub struct Reference {
     pub is_of_environment: bool,
     /// Its present value.
     pub value: Option<String>,
-    /// Whether it has a value, and had another one. This is never known of a secret.
-    pub has_changed: bool,
+    /// The [`outline`] of its earlier value. A secret has none.
+    pub outline: Option<String>,
 }
 
 /// The references in a text, whose paths begin at `base`.
@@ -116,15 +131,16 @@ pub fn references(text: &str, base: &Path, environment: &Variables) -> Vec<Refer
             return None;
         };
         // Programs have texts of their own in this form, such as `${env:HOST:-localhost:80}` of Log4j.
-        if known.len() != 4 || !known.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        // Four digits stand for a secret, or are the hash that an earlier release stored.
+        let outline = is_outline(known).then(|| known.to_owned());
+        if outline.is_none() && (known.len() != 4 || !known.bytes().all(|byte| byte.is_ascii_hexdigit())) {
             return None;
         }
         let (file, is_of_environment) = (clean(&base.join(unescaped(file)?)), kind == OF_ENVIRONMENT);
         let outer = if clean(&base.join(".env")) == file { environment } else { &outer };
         let of_file = files.entry(file.clone()).or_insert_with(|| read(&file, outer)).get(name);
         let value = environment.get(name).filter(|_| is_of_environment).or(of_file).cloned();
-        let has_changed = value.as_ref().is_some_and(|value| !is_secret(name, value) && hash(name, value) != known);
-        Some(Reference { text: text.to_owned(), name: name.to_owned(), file, is_of_environment, value, has_changed })
+        Some(Reference { text: text.to_owned(), name: name.to_owned(), file, is_of_environment, value, outline })
     };
     all.into_iter().filter_map(reference).collect()
 }

@@ -48,8 +48,10 @@ pub struct ObligationTracker {
     obligations: BTreeMap<Obligation, Option<ObligationStatus>>,
     /// The kind of each node, which is the name of its `[node.NAME]` table.
     node_kinds: Vec<String>,
-    /// Whether the `[client]` table asks for linearizability. Otherwise, the result of a `cas` is not checked.
-    is_linearizable: bool,
+    /// Whether the `[client]` table sets `linearizable = false`, so that the result of a `cas` is not checked.
+    accepts_any_order: bool,
+    /// The questions that the run has raised about guarantees that the file leaves open.
+    questions: BTreeSet<Term>,
     /// The name of the `[workload.KIND]` table that this run uses, once it has started.
     workload: String,
     /// The workload calls in progress, by operation number. Each is stored as the obligation to exercise its function
@@ -83,7 +85,8 @@ impl ObligationTracker {
         Self {
             obligations: declared(system).into_iter().map(|obligation| (obligation, None)).collect(),
             node_kinds: system.nodes.iter().map(|node| node.kind.clone()).collect(),
-            is_linearizable: system.client.is_linearizable,
+            accepts_any_order: system.client.accepts_any_order(),
+            questions: BTreeSet::new(),
             workload: String::new(),
             pending_calls: BTreeMap::new(),
             pending_release_changes: BTreeMap::new(),
@@ -116,6 +119,16 @@ impl ObligationTracker {
         {
             *current = Some(status);
         }
+    }
+
+    /// Records that the run passes only if the system lacks a guarantee that its file leaves open.
+    pub fn ask(&mut self, question: Term) {
+        self.questions.insert(question);
+    }
+
+    /// Returns a row for each question that the run has raised.
+    pub fn question_rows(&self) -> impl Iterator<Item = (Row, u64)> {
+        self.questions.iter().map(|question| (Row::Unstated(question.clone()), 1))
     }
 
     /// Retracts the finding that this run exercised `obligation`, and records `why` no run can. For example, an upgrade
@@ -192,7 +205,7 @@ impl ObligationTracker {
             Operation::Begins { function, value, .. } => {
                 let is_removal = *function == KeyFunction::Write && value == "null";
                 self.declare_operation(if is_removal { "remove" } else { function.as_str() });
-                if *function == KeyFunction::Cas && !self.is_linearizable {
+                if *function == KeyFunction::Cas && self.accepts_any_order {
                     self.declare(ObligationKind::Comparison.named(""));
                     self.set_status(
                         ObligationKind::Comparison.named(""),
@@ -247,6 +260,16 @@ impl ObligationTracker {
                 self.meet(ObligationKind::Invariant.qualified(invariant, property.as_str()));
             }
         }
+    }
+
+    /// Returns a row for each obligation that the file names explicitly, and that this run could have met. `subject` is
+    /// the run's scenario, unless that is the general one.
+    pub fn required_rows(&self, system: &SystemFile, subject: Option<&str>, is_complete: bool) -> Vec<(Row, u64)> {
+        let row = |it: &Obligation| Some((Row::Required(it.term(), it.runs_granted(system, subject)?), 1));
+        // A known failure may end each run before the others get their turn, such as an admin table's last step.
+        let is_early =
+            |kind| matches!(kind, ObligationKind::Workload | ObligationKind::Fault | ObligationKind::Invariant);
+        self.obligations.keys().filter(|it| is_complete || is_early(it.kind)).filter_map(row).collect()
     }
 
     /// Returns one row for each feature that some run must exercise, which says whether this run did. Each row has the

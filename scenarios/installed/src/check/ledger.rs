@@ -169,9 +169,14 @@ impl Ledger {
     }
 
     /// Starts to store events, so that [`Ledger::as_of`] can reconstruct earlier states. A `sweep` step needs this,
-    /// because it checks the effect of a power loss at earlier points in the run.
+    /// because it checks the effect of a power loss at earlier points in the run. So does `unstated`.
     pub fn keep_history(&mut self) {
-        self.history = Some(Vec::new());
+        self.history.get_or_insert_default();
+    }
+
+    /// Returns the events since [`Ledger::keep_history`].
+    pub fn history(&self) -> &[Event<Installed>] {
+        self.history.as_deref().unwrap_or_default()
     }
 
     /// Reconstructs the ledger as it was at `time_ns`, from the events stored since [`Ledger::keep_history`].

@@ -58,6 +58,16 @@ pub fn has_content(result: &Value) -> bool {
     }
 }
 
+/// Whether the result of a read contains any data, as opposed to empty lists, a counter at 0, or a bank without
+/// accounts.
+pub fn contains_written_data(kind: Kind, result: &Value) -> bool {
+    match kind {
+        // Each step is `[operation, key, list]`.
+        Kind::Transactions => result.as_array().is_some_and(|steps| steps.iter().any(|step| has_content(&step[2]))),
+        _ => has_content(result) && *result != 0 && result.as_object().is_none_or(|accounts| !accounts.is_empty()),
+    }
+}
+
 /// Whether a result is one of the values with which systems commonly refuse a request, such as 0, `"false"` or an empty
 /// list.
 pub fn looks_like_refusal(result: &Value) -> bool {

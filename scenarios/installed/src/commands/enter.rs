@@ -20,6 +20,7 @@ use harness::{
     error::Refused,
     exit,
     plan::{Nanos, Vocabulary},
+    pool::disks,
 };
 
 use crate::{
@@ -78,7 +79,7 @@ impl Args {
             output::print(&format!("Replaying the plan. Each line is a command; {}.\n", enter::DIRECTIVES_HELP));
         }
 
-        let socket_directory = tempfile::tempdir()?;
+        let socket_directory = disks::private_directory()?;
         let request = enter::EnterRequest {
             socket: socket_directory.path().join("user"),
             machine,

@@ -1,11 +1,11 @@
 //! The `main` functions for binaries that include this crate.
 //!
 //! A run starts the same binary again: as the isolated process that controls the simulated machines, and as the client
-//! on those machines. Every `main` must therefore call [`inside`] before it parses the command line.
+//! on those machines. Every `main` must therefore go through [`main_with`].
 
 use std::process::ExitCode;
 
-use harness::{any::AnySystem, cli};
+use harness::{any::AnySystem, cli, pool::interrupt};
 use machine::{Role, native::Confined};
 
 use super::{Commands, bench, open};
@@ -18,22 +18,28 @@ use crate::{
 
 /// The `main` function of a binary that tests only installed programs.
 pub fn alone() -> ExitCode {
-    inside().unwrap_or_else(|| cli::main_of::<Commands>(&[system()]))
+    main_with(|| cli::main_of::<Commands>(&[system()]))
 }
 
 /// Returns installed programs as a type-erased system, for a binary that serves several systems. That binary must call
-/// [`inside`] first.
+/// [`main_with`].
 pub fn system() -> &'static AnySystem {
     AnySystem::of::<Installed>()
 }
 
-/// If Reenact started this process to control machines or to act as a client on one, does that job and returns the exit
-/// code. Otherwise returns `None`, and the caller should go on to parse its command line.
-pub fn inside() -> Option<ExitCode> {
+/// If Reenact started this process to control machines or to act as a client on one, does that job. Otherwise runs the
+/// `command_line`.
+pub fn main_with(command_line: fn() -> ExitCode) -> ExitCode {
     match machine::role() {
-        Role::Control => Some(Confined::inside().or_else(open::isolated_main).unwrap_or_else(serve_run_request)),
-        Role::Program => Some(client::main()),
-        Role::Outside | Role::Native => None,
+        Role::Control => Confined::inside().or_else(open::isolated_main).unwrap_or_else(serve_run_request),
+        Role::Program => client::main(),
+        Role::Outside | Role::Native => {
+            let status = command_line();
+            if interrupt::happened() {
+                machine::remove_layers_of_killed_runs();
+            }
+            status
+        }
     }
 }
 

@@ -168,11 +168,13 @@ fn run_job(job_path: &Path) -> anyhow::Result<u8> {
     machines.addresses = dns::is_enabled(&plan.setup).then(|| addresses.collect());
     let machine = Alone::new(&system.endpoints(), job.node, &job.directory, &system.project_entries())?;
 
-    // `give` restores the file owners. A program that does not run as root also owns the top directory of its disk.
+    // `give` restores the file owners. The top directory is private, so it goes to the program's user or, if that is
+    // root, to the user to whom the program has switched.
     let user = system.nodes[job.node].login.user;
     let mut owners = job.owners;
-    if user != ROOT_UID {
-        owners.push((std::fs::metadata(DISK)?.ino(), user));
+    let disk_owner = if user == ROOT_UID { owners.first().map(|(_, owner)| *owner) } else { Some(user) };
+    if let Some(disk_owner) = disk_owner {
+        owners.push((std::fs::metadata(DISK)?.ino(), disk_owner));
     }
     machine.give(&owners)?;
 

@@ -78,6 +78,9 @@ pub struct RetainedData {
     /// For workloads other than key-value, the groups of reads whose results must survive. The numbers match the `kept`
     /// field of `Operation::Calls`.
     pub reads: Vec<u64>,
+    /// The admin table of the step, if that step does not set `may-lose`. No checker needs it.
+    #[serde(skip)]
+    pub unstated_in: Option<String>,
 }
 
 /// The reason why the checkers must tolerate a failure. It determines what the [`Excuse`] covers, and for how long.

@@ -102,6 +102,11 @@ impl NoRecovery {
         Self { sentence: format!("although all faults have ended, {reason}"), reason }
     }
 
+    /// Returns a copy with `change` applied to its texts, for example to mask secrets.
+    pub fn map_texts(&self, change: impl Fn(&str) -> String) -> Self {
+        Self { sentence: change(&self.sentence), reason: change(&self.reason) }
+    }
+
     /// Returns the start of the description, normalized and shortened for the fingerprint.
     pub fn headline(&self) -> String {
         verdict::cause(&self.sentence)

@@ -1,86 +1,4 @@
-//! Guesses from a test runner's ordinary output which test cases failed, and how many ran.
-//!
-//! A `[test]` table without the `surroundings` key, as earlier releases wrote it, relies on these guesses. Its `known`
-//! entries (fingerprints of accepted failures) use the names found here. For all other tests, the `runners` module asks
-//! the runner for structured results.
-
-/// One format of the lines in which test runners report a failed case. The case's name lies between the two markers.
-#[derive(Clone, Copy)]
-struct FailureFormat {
-    prefix: &'static str,
-    terminator: &'static str,
-    /// Decides whether a line with this prefix really reports a failed case.
-    rule: NameRule,
-}
-
-/// The extra condition that a line must meet for the text after its prefix to count as the name of a failed test case.
-#[derive(Clone, Copy)]
-enum NameRule {
-    /// The terminator must be present.
-    Terminated,
-    /// The terminator must be present, and the name must begin with `test`.
-    TestMethod,
-    /// The name must contain `.py`, as pytest's case names do.
-    PythonFile,
-    /// There is no condition, but the test number and the dash that TAP puts before the name are removed.
-    Tap,
-}
-
-/// The formats in which the known runners report a failed case, in order of priority. A runner's own summary comes
-/// before formats that the test's output might imitate.
-const FAILURE_FORMATS: [FailureFormat; 9] = [
-    // The summary of Rust's libtest
-    FailureFormat { prefix: "---- ", terminator: " stdout ----", rule: NameRule::Terminated },
-    // pytest
-    FailureFormat { prefix: "FAILED ", terminator: " - ", rule: NameRule::PythonFile },
-    FailureFormat { prefix: "ERROR ", terminator: " - ", rule: NameRule::PythonFile },
-    // Go
-    FailureFormat { prefix: "--- FAIL: ", terminator: " (", rule: NameRule::Terminated },
-    // The progress lines of Rust's libtest
-    FailureFormat { prefix: "test ", terminator: " ... FAILED", rule: NameRule::Terminated },
-    // Python's unittest
-    FailureFormat { prefix: "FAIL: ", terminator: " (", rule: NameRule::Terminated },
-    FailureFormat { prefix: "ERROR: ", terminator: " (", rule: NameRule::TestMethod },
-    // Node.js, and every other runner that prints TAP
-    FailureFormat { prefix: "not ok ", terminator: " # ", rule: NameRule::Tap },
-    FailureFormat { prefix: "✖ ", terminator: " (", rule: NameRule::Terminated },
-];
-
-/// Guesses the failed test cases from a runner's output. Returns each name with the index of its line, starting with
-/// the most reliable format. A case that the runner reports in two formats appears twice.
-pub fn failed_cases(lines: &[&str]) -> Vec<(String, usize)> {
-    let mut cases = Vec::new();
-    for format in FAILURE_FORMATS {
-        for (index, line) in lines.iter().enumerate() {
-            if let Some(name) = failed_case_name(line, format) {
-                cases.push((name, index));
-            }
-        }
-    }
-    cases
-}
-
-/// Returns the name of the test case if `line` reports a failure in the given format. A failure that is marked as
-/// expected with `# TODO` does not count.
-fn failed_case_name(line: &str, format: FailureFormat) -> Option<String> {
-    let rest = line.trim_start().strip_prefix(format.prefix)?;
-    let (name, is_terminated) = match rest.split_once(format.terminator) {
-        Some((name, _)) => (name, true),
-        None => (rest, false),
-    };
-
-    let name = match format.rule {
-        NameRule::Terminated if is_terminated => name,
-        NameRule::TestMethod if is_terminated && name.starts_with("test") => name,
-        NameRule::PythonFile if name.contains(".py") => name,
-        NameRule::Tap => name.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start_matches([' ', '-']),
-        _ => return None,
-    };
-    if name.is_empty() || line.contains("# TODO") {
-        return None;
-    }
-    Some(super::display_line(name))
-}
+//! Reads the number of test cases that ran from the summaries in a test runner's ordinary output.
 
 /// Returns the number of test cases that passed or failed, according to the summaries in a runner's output. Returns
 /// `None` if the output does not say.
@@ -181,22 +99,6 @@ mod tests {
         ] {
             let counts_failures = PytestSummary::parse(line).is_some_and(|summary| summary.counts_failures());
             assert_eq!((count_in_summary(line), counts_failures), (cases, has_failed), "{line}");
-        }
-    }
-
-    #[test]
-    fn each_runner_names_its_first_failed_case() {
-        for (output, name) in [
-            ("ERROR db is down\nFAILED test_a.py::test_b[1] - assert 1 == 2\n1 failed", Some("test_a.py::test_b[1]")),
-            ("=== RUN TestA\n--- FAIL: TestA (0.05s)\nFAIL", Some("TestA")),
-            ("test a::c ... ok\ntest a::b ... FAILED\n\n---- a::b stdout ----", Some("a::b")),
-            ("ERROR: no route (again)\nFAIL: test_x (m.T.test_x)\nFAILED (failures=1)", Some("test_x")),
-            ("not ok 1 - later # TODO\nok 2 - a\nnot ok 3 - saves it\n# fail 1", Some("saves it")),
-            ("✖ saves it (1.5ms)", Some("saves it")),
-            ("ERROR: no route\nFAILED to connect", None),
-        ] {
-            let found = failed_cases(&output.lines().collect::<Vec<_>>());
-            assert_eq!(found.first().map(|(name, _)| name.as_str()), name, "{output}");
         }
     }
 

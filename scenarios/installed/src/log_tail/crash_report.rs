@@ -11,6 +11,9 @@ use super::{DISPLAYED_CHARS_MAX, EXIT_DELAY_MAX_NS, TAIL_WINDOW_NS, is_date_word
 /// The longest pause between two lines of the same stack trace. After a longer one, the report is complete.
 const TRACE_GAP_MAX_NS: u64 = 100_000_000;
 
+/// The most time between a crash report and the exit of its process, or the relay of its lines by a supervisor.
+const CHILD_EXIT_GAP_MAX_NS: u64 = 1_000_000_000;
+
 /// The exit status with which the Go runtime terminates a process after a panic or a fatal error.
 const GO_CRASH_STATUS: i32 = 2;
 
@@ -135,6 +138,8 @@ pub struct CrashReportParser {
     fatal: Option<CrashReport>,
     /// The `last_line_ns` of the fatal report that was dismissed last. Only newer reports can become `fatal`.
     dismissed_ns: Option<u64>,
+    /// The times at which processes of the program have exited with a status other than 0, in ascending order.
+    failed_exits_ns: Vec<u64>,
     /// The last line that was not indented. If stack frames follow it, it was the headline of an exception.
     last_unindented: String,
     /// Whether a line of carets preceded `last_unindented`, as it does when Node.js reports an uncaught exception.
@@ -164,13 +169,7 @@ impl CrashReportParser {
             }
         }
 
-        // Until the fatal report is complete, later lines can still add to it or show that the process survived.
-        if self.fatal.as_ref().is_none_or(|report| !report.is_complete(at_ns)) {
-            let is_new_and_fatal = |report: &&CrashReport| {
-                report.extent == Extent::Process && self.dismissed_ns.is_none_or(|ns| report.last_line_ns > ns)
-            };
-            self.fatal = self.most_severe().filter(is_new_and_fatal).cloned();
-        }
+        self.update_fatal(at_ns);
 
         if line.trim().chars().all(|c| c == '^') {
             self.has_pending_carets = true;
@@ -178,6 +177,35 @@ impl CrashReportParser {
             line.clone_into(&mut self.last_unindented);
             self.unindented_follows_carets = self.has_pending_carets;
             self.has_pending_carets = false;
+        }
+    }
+
+    /// Notes that some process of the program exited with a status other than 0. If a report has just announced the end
+    /// of a main thread, that shows a crash, and not an error that was handled.
+    pub fn note_failed_exit(&mut self, at_ns: u64) {
+        self.failed_exits_ns.push(at_ns);
+        self.update_fatal(at_ns);
+    }
+
+    fn update_fatal(&mut self, at_ns: u64) {
+        // Until the fatal report is complete, later lines can still add to it or show that the process survived.
+        if self.fatal.as_ref().is_none_or(|report| !report.is_complete(at_ns)) {
+            let is_new = |report: &&CrashReport| self.dismissed_ns.is_none_or(|ns| report.last_line_ns > ns);
+            self.fatal = self.most_severe().filter(is_new).filter(|report| self.has_ended_process(report)).cloned();
+        }
+    }
+
+    fn has_ended_process(&self, report: &CrashReport) -> bool {
+        match (report.extent, report.format) {
+            (Extent::Process, _) => true,
+            // Each panic already counts as that of a thread.
+            (_, Format::Rust) => false,
+            (Extent::MainThread, _) | (Extent::Thread, Format::Other) => {
+                let too_early =
+                    self.failed_exits_ns.partition_point(|ns| ns + CHILD_EXIT_GAP_MAX_NS < report.last_line_ns);
+                self.failed_exits_ns.get(too_early).is_some_and(|ns| *ns <= report.last_line_ns + CHILD_EXIT_GAP_MAX_NS)
+            }
+            (Extent::Thread | Extent::Unknown, _) => false,
         }
     }
 

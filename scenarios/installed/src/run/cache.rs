@@ -107,7 +107,7 @@ impl CachedRequest<'_> {
         let directory = format!("{:?}", fs::canonicalize(&self.system.directory).ok());
         let attached_hashes: Vec<u128> = self.attached.iter().map(|bytes| bytes.hash().ok()).collect::<Option<_>>()?;
 
-        // A reference to a secret stays the same when its value changes.
+        // A reference may stay the same when its value changes.
         let revealed = secrets::expand_in_toml(&self.system.text, Path::new(&self.system.directory)).ok();
 
         Some(entry_name(&(identity, attached_hashes, variables, directory, revealed, &snapshot.hash)))

@@ -106,7 +106,7 @@ pub struct Core<'a> {
     excuse_and_gap_counts: BTreeMap<Row, u64>,
     /// Whether the user asked to see the run's events and log lines on standard error.
     prints_log: bool,
-    pub log_mask: Mask,
+    pub mask: Mask,
 }
 
 /// How often a node's server has started, and which release it ran last.
@@ -164,7 +164,7 @@ impl<'a> Core<'a> {
             excuses: ActiveExcuses::default(),
             excuse_and_gap_counts: BTreeMap::new(),
             prints_log: options.log.is_some(),
-            log_mask: Mask::default(),
+            mask: Mask::default(),
         })
     }
 }
@@ -479,7 +479,7 @@ impl Core<'_> {
 
         let kind = self.machine_kind(host);
         let rows = &mut self.excuse_and_gap_counts;
-        let row = Row::Notice(notice.with(&[&kind, &log_tail::without_numbers(message)]));
+        let row = Row::Notice(notice.with(&[&kind, &log_tail::without_numbers(&self.mask.with_stand_ins(message))]));
         let fits =
             rows.contains_key(&row) || rows.keys().filter(|row| matches!(row, Row::Notice(_))).count() < NOTICES_MAX;
         rows.insert(if fits { row } else { Row::Notice(Notice::Overflow.with(&[&kind])) }, 1);
@@ -585,7 +585,7 @@ impl Core<'_> {
         let seconds = time_ns.saturating_sub(self.faults_began_ns) as f64 / 1e9;
         let time = if self.phase < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.6}") };
         let name = host.map_or("plan".to_owned(), |host| self.machine_name(host));
-        let text: String = self.log_mask.hide(&text()).chars().filter(|c| *c == '\t' || !c.is_control()).collect();
+        let text: String = self.mask.hide(&text()).chars().filter(|c| *c == '\t' || !c.is_control()).collect();
         // If standard error is closed, there is no reader to tell about the error.
         let _ = writeln!(io::stderr(), "{time:>10} {name}: {text}");
     }

@@ -250,7 +250,7 @@ impl Job {
 
         world.cluster().limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
         world.cluster().limits.standstill = self.limit.map(|limit| (limit / STANDSTILL_DIVISOR).max(STANDSTILL_MIN));
-        world.mask_log(self.mask.clone());
+        world.set_mask(self.mask.clone());
         jump_counter::configure(&mut world, options);
 
         world.cluster().losses.wanted.clone_from(&options.losses);

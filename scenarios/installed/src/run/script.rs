@@ -58,6 +58,7 @@ use super::{
     parts::disks::PreparedDisks,
     world::{World, workload::Stage},
 };
+use crate::check::unstated;
 
 pub use self::{
     early_end::closing_steps_start,
@@ -78,6 +79,9 @@ pub fn run_all_phases(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> Result
     if !world.system().has_servers() {
         world.begin_standalone_test(inputs.halt);
         return world.run_stage(Stage::StandaloneTest);
+    }
+    if unstated::needs_events(world.system()) {
+        world.recorder().with_state(|ledger| ledger.keep_history());
     }
     run_through_fault_phase(world, inputs)?;
     recovery::verify_recovery(world, inputs.disks)?;

@@ -15,7 +15,7 @@ use crate::{
     check,
     spec::{
         SystemFile,
-        terms::{self, CoverageGap, ExcuseTerm},
+        terms::{self, CoverageGap, ExcuseTerm, Notice},
     },
 };
 
@@ -40,6 +40,10 @@ pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
     rows.extend(refusals.names().map(|name| (Row::Gap(CoverageGap::Refused.with(&[name])), 1)));
     if refusals.has_leak_check {
         rows.push((Row::Gap(CoverageGap::Leaks.into()), 1));
+    }
+
+    if world.cluster().counts_all_jumps() {
+        rows.push((Row::Notice(Notice::JumpCounter.into()), 1));
     }
 
     let sweep_states = world.sweep().passed_states();

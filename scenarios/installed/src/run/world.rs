@@ -262,9 +262,9 @@ impl<'a> World<'a> {
         self.calls_max = calls_max;
     }
 
-    /// Hides these secrets in the log that the user asked for.
-    pub fn mask_log(&mut self, mask: Mask) {
-        self.core.log_mask = mask;
+    /// Hides these secrets in fingerprints, and in the log that the user asked for.
+    pub fn set_mask(&mut self, mask: Mask) {
+        self.core.mask = mask;
     }
 
     /// Makes the clocks of the machine `host` run `factor` times slower.

@@ -110,7 +110,7 @@ impl TestReport {
 
 /// Shortens a test's output to the lines around the failed case at `case_index`, and the last lines. A note with the
 /// number of omitted lines replaces each gap.
-pub fn excerpt(lines: &[&str], case_index: Option<usize>) -> Vec<String> {
+fn excerpt(lines: &[&str], case_index: Option<usize>) -> Vec<String> {
     let tail_start = lines.len().saturating_sub(EXCERPT_LINES);
     // The excerpt around the case must not overlap the last lines. Without a case, it ends where they begin.
     let latest_start = tail_start.saturating_sub(EXCERPT_LINES);

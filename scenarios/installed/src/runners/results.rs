@@ -23,7 +23,7 @@ use super::{
 use crate::{
     facts::{ProcessStatus, TestFailure, TestFailureKind, frozen},
     log_tail::{self, LogTail},
-    spec::test::Test,
+    spec::{secrets::Mask, test::Test},
 };
 
 /// The lowest exit status with which a shell reports that it could not start a program, or that a signal killed it.
@@ -77,6 +77,7 @@ struct PartState {
     exit_status: Option<ProcessStatus>,
     /// The lines of output, as the user sees them.
     output: Vec<String>,
+    mask: Mask,
     /// Whether the TAP results bailed out, or differ in number from what they announced. This covers only TAP that
     /// belongs to no particular test file.
     has_incomplete_tap: bool,
@@ -84,9 +85,13 @@ struct PartState {
 
 impl ResultCollector {
     /// Creates a collector for `test`, which runs as the given `commands`.
-    pub fn new(test: &Test, commands: &TestCommands) -> Self {
+    pub fn new(test: &Test, commands: &TestCommands, mask: &Mask) -> Self {
         let (runner, _) = Runner::detect(test);
-        let parts = commands.parts.iter().map(|part| PartState::new(part, runner)).collect();
+        let parts = commands
+            .parts
+            .iter()
+            .map(|part| PartState { mask: mask.clone(), ..PartState::new(part, runner) })
+            .collect();
         let has_tap_output = runner.ignores_status && test.results.as_deref() == Some(TAP_IN_OUTPUT);
         let names_files = |pattern: &str| pattern != TAP_IN_OUTPUT && !pattern.ends_with(".xml");
         Self {
@@ -433,7 +438,7 @@ impl PartState {
         let program = &self.cases.program;
         let (site, subject) = match program.as_str() {
             "" if kind == frozen::TEST_TIMEOUT => (kind.to_owned(), "the test".to_owned()),
-            "" => (site_outside_cases(kind, &self.output), "the test".to_owned()),
+            "" => (site_outside_cases(kind, &self.output, &self.mask), "the test".to_owned()),
             _ => (format!("{kind}: {program}"), format!("the test program `{program}`")),
         };
         let message = format!("{subject} {description}");
@@ -443,10 +448,10 @@ impl PartState {
 
 /// Returns the last part of the fingerprint for a test that failed outside any case. It consists of `kind`, such as
 /// `exit`, and of the error line in the test's `output`, if there is one, without the words that vary between runs.
-pub fn site_outside_cases(kind: &str, output: &[impl AsRef<str>]) -> String {
-    let tail = LogTail::from_lines(output.iter().map(AsRef::as_ref));
-    let cause = tail.error_line().map(|error| log_tail::fingerprint_clauses(&error)).unwrap_or_default();
-    format!("{kind}{cause}")
+fn site_outside_cases(kind: &str, output: &[String], mask: &Mask) -> String {
+    let tail = LogTail::from_lines(output.iter().map(String::as_str));
+    let error = mask.with_stand_ins(&tail.error_line().unwrap_or_default());
+    format!("{kind}{}", log_tail::fingerprint_clauses(&error))
 }
 
 /// Reads the report files, and the events of Reenact's runner plugins, from a test's results `directory`. Files that

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Runner, TestCommands, TestPart};
-use crate::spec::test::{EnvironmentMode, Test, shell_join};
+use crate::spec::test::{Test, shell_join};
 
 /// The way in which Reenact selects and shuffles a runner's cases.
 #[derive(Clone, Copy, PartialEq)]
@@ -24,7 +24,7 @@ impl Selector {
         // The workers of pytest-xdist collect the cases themselves, without Reenact's plugin.
         let starts_workers = |word: &String| word != "-n0" && (word.starts_with("-n") || word.starts_with("--numproc"));
         let has_workers = selector == Self::Python && test.command_words.iter().any(starts_workers);
-        (test.is_standalone && test.environment_mode != EnvironmentMode::Released && !has_workers).then_some(selector)
+        (test.is_standalone && !has_workers).then_some(selector)
     }
 
     /// Limits `commands` to `cases`, unless that list is empty, and shuffles them, unless `shuffle_seed` is 0.

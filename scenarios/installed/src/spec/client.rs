@@ -44,8 +44,8 @@ pub struct Client {
     pub every: Nanos,
     /// The time after which the command for a key operation is killed.
     pub timeout: Nanos,
-    /// Whether the history of key operations must be linearizable.
-    pub is_linearizable: bool,
+    /// Whether the history of key operations must be linearizable, if the file says so.
+    pub linearizable: Option<bool>,
     /// Whether each read must see all writes that were acknowledged before it. This is the case for a system with a
     /// single node, unless the file sets `linearizable`.
     pub are_reads_fresh: bool,
@@ -62,6 +62,16 @@ pub struct Client {
 }
 
 impl Client {
+    /// Whether a history that is not linearizable is a violation.
+    pub fn is_linearizable(&self) -> bool {
+        self.linearizable == Some(true)
+    }
+
+    /// Whether the file accepts a history that is not linearizable.
+    pub fn accepts_any_order(&self) -> bool {
+        self.linearizable == Some(false)
+    }
+
     /// Whether the table sets `command`, `write`, `read` or `remove`, so that the clients have work of their own.
     /// Otherwise, their machines only serve other workloads and `verify`.
     pub fn has_program(&self) -> bool {
@@ -92,7 +102,7 @@ pub fn read(fields: &Fields<'_, '_>, nodes: &[Node], has_workloads: bool) -> Res
         keys: fields.optional("keys")?.unwrap_or(DEFAULT_KEY_COUNT).max(1),
         every: fields.optional("every")?.unwrap_or(DEFAULT_INTERVAL),
         timeout: fields.optional("timeout")?.unwrap_or(DEFAULT_TIMEOUT),
-        is_linearizable: fields.optional("linearizable")?.unwrap_or(false),
+        linearizable: fields.optional("linearizable")?,
         // A single machine has no replica that could lag behind.
         are_reads_fresh: nodes.len() == 1 && fields.spot("linearizable").is_none(),
         cas: fields.optional("cas")?,

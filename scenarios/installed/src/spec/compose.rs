@@ -11,8 +11,8 @@
 //! 3. the Reenact extension of each service, and then that of the project;
 //! 4. the keys of the system file, if it refers to the project with a `compose` key.
 //!
-//! `toml_text` then prints the tree and parses it. To keep secrets out of plans, the text refers to variables by name
-//! wherever it can; see `spec::secrets`.
+//! `toml_text` then prints the tree and parses it. To keep secrets out of plans, the text refers to variables by
+//! name; see `spec::secrets`.
 
 mod service;
 mod toml_text;
@@ -94,12 +94,11 @@ fn translate(
     let services: Vec<&Service> = project.services.iter().filter(|service| service.replicas > 0).collect();
     let images = find_images(&services, &tree, path, directory)?;
 
-    let mut exposed = Vec::new();
-    redact_variables(&mut tree, &tree_for(&redacted), directory, &mut exposed)?;
+    redact_variables(&mut tree, &tree_for(&redacted), directory)?;
 
     let mut with_defaults = Node::new(tree.place.clone(), Value::Map(inferred_defaults(&project, &images, &tree)));
     merge(&mut with_defaults, &tree);
-    print_hints(path, &project, &exposed);
+    print_hints(path, &project);
     toml_text::parse_tree(&with_defaults, directory)
 }
 
@@ -128,53 +127,31 @@ fn build_tree(project: &Project, compose_subdirectory: &Path, overrides: Option<
 /// Keeps the values of compose variables out of `tree`, and so out of plans.
 ///
 /// `redacted` is the same tree, with references to the variables in place of their values. Each value in `tree` is
-/// replaced by its counterpart, provided that expanding the references gives the same value back. That fails, for
-/// example, if one variable supplies several arguments of a command. Such a value stays, and its position is added to
-/// `exposed`. If it contains a secret, that is an error.
-fn redact_variables(
-    tree: &mut Node,
-    redacted: &Node,
-    directory: &Path,
-    exposed: &mut Vec<Place>,
-) -> Result<(), compose::Error> {
+/// replaced by its counterpart. It is an error if expanding the references does not give the same value back, for
+/// example because one variable supplies several arguments of a command.
+fn redact_variables(tree: &mut Node, redacted: &Node, directory: &Path) -> Result<(), compose::Error> {
+    const PROBLEM: &str = "plans would contain the value of a variable here, which may be a secret; let each variable \
+                           stand for one argument or one value, or write the value into the file";
+
     if let (Value::Map(table), Value::Map(redacted_table)) = (&mut tree.value, &redacted.value) {
         for (key, child) in table {
-            match redacted_table.get(key) {
-                Some(redacted_child) => redact_variables(child, redacted_child, directory, exposed)?,
-                None => exposed.push(require_no_secret(child, redacted, directory)?),
-            }
+            let redacted_child = redacted_table.get(key).ok_or_else(|| child.place.error(PROBLEM))?;
+            redact_variables(child, redacted_child, directory)?;
         }
         return Ok(());
     }
 
     let expanded = secrets::expand_in_toml(&toml_text::format_inline(redacted), directory);
-    if expanded.is_ok_and(|text| text == toml_text::format_inline(tree)) {
-        tree.clone_from(redacted);
-    } else {
-        exposed.push(require_no_secret(tree, redacted, directory)?);
+    if !expanded.is_ok_and(|text| text == toml_text::format_inline(tree)) {
+        return Err(tree.place.error(PROBLEM));
     }
+    tree.clone_from(redacted);
     Ok(())
 }
 
-/// Returns the position of `node`, unless it contains a part of a secret to which `redacted` refers.
-fn require_no_secret(node: &Node, redacted: &Node, directory: &Path) -> Result<Place, compose::Error> {
-    let text = toml_text::format_inline(node);
-    for secret in secrets::secret_references(&toml_text::format_inline(redacted), directory) {
-        // A command may have split the value into arguments, and removed its quotes.
-        let value = secret.value.unwrap_or_default();
-        if value.split(|c: char| !c.is_alphanumeric()).all(|part| text.contains(part)) {
-            return Err(node.place.error(format!(
-                "plans would contain the secret `{}`; let each variable here stand for one argument or one value",
-                secret.name
-            )));
-        }
-    }
-    Ok(node.place.clone())
-}
-
-/// Tells the user about compose keys that have no effect, variables that are not set, override files that were merged
-/// in, and the `exposed` positions, where the value of a variable will appear in plans.
-fn print_hints(path: &Path, project: &Project, exposed: &[Place]) {
+/// Tells the user about compose keys that have no effect, variables that are not set, and override files that were
+/// merged in.
+fn print_hints(path: &Path, project: &Project) {
     let mounts = project.services.iter().flat_map(|service| &service.mounts);
     let dropped_mounts = mounts.filter(|mount| is_host_setting(mount));
     let mut ignored = project.ignored.clone();
@@ -189,10 +166,6 @@ fn print_hints(path: &Path, project: &Project, exposed: &[Place]) {
     for file in &project.overrides {
         let name = word(Path::new(path.file_name().unwrap_or_default()));
         hint(&format!("{} changes {}; COMPOSE_FILE={name} leaves it out", file.display(), path.display()));
-    }
-    for place in exposed {
-        let problem = "plans contain the values of these variables; let each stand for one argument or one value";
-        hint(&place.error(problem).to_string());
     }
 }
 

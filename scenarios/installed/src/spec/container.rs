@@ -104,7 +104,7 @@ pub enum MountSource {
     Path(PathBuf),
     /// A file with these contents.
     Text(String),
-    /// A directory in memory, like a tmpfs. A power loss empties it.
+    /// A directory in memory, like a tmpfs. It is emptied whenever the server ends.
     Memory,
 }
 

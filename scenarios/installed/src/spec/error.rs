@@ -29,6 +29,8 @@ pub enum SystemError {
         word(.path)
     )]
     IsPlan { path: PathBuf, program: String },
+    #[error("{} is older than its source {}; build it again", .binary.display(), .changed.display())]
+    StaleBinary { binary: PathBuf, changed: PathBuf },
     /// The file does not parse. `text` is kept so that the message can quote the offending line.
     #[error("{}", .error.render(&.path.display().to_string(), .text))]
     Invalid { path: PathBuf, text: String, error: Box<PlanError> },

@@ -46,6 +46,11 @@ pub fn applicable_faults(system: &SystemFile) -> Vec<StepKind> {
     StepKind::ALL.iter().copied().filter(applies).collect()
 }
 
+/// Whether random plans inject faults, but not all of those that the `faults` key must list.
+pub fn lacks_optional_faults(system: &SystemFile) -> bool {
+    system.has_faults && OPT_IN_FAULTS.iter().any(|kind| !is_listed_in_faults(system, *kind))
+}
+
 /// Whether a node has the key that lets random plans inject `failpoint` or `new-address` steps. It does not need one
 /// for any other kind.
 pub fn has_opted_in(node: &Node, kind: StepKind) -> bool {

@@ -9,7 +9,7 @@ use std::{
 
 use harness::{System as _, notices::hint, plan::is_plan};
 
-use super::{Installed, SystemError, SystemFile, compose, images, settings::Variables};
+use super::{Installed, SystemError, SystemFile, compose, images, settings::Variables, stale};
 
 /// The maximum size of a system file. Every plan embeds the whole text.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -43,6 +43,7 @@ pub fn read(path: &Path) -> Result<SystemFile, SystemError> {
         parsed.map_err(|error| SystemError::Invalid { path: path.to_owned(), text, error: Box::new(error) })?
     };
 
+    stale::require_current_binaries(&system)?;
     warn_about_choices_in_once(&system);
     images::pin(system)
 }

@@ -79,6 +79,11 @@ macro_rules! knobs_with_usage {
     };
 }
 
+/// Whether a person wrote the plan. Recording runs have the same scenario, but the seed 0 and `only-keys`.
+pub fn is_hand_written(plan: &harness::Plan<super::Installed>) -> bool {
+    plan.scenario == harness::plan::vocabulary::HAND_WRITTEN && !(plan.seed == 0 && plan.knobs.get(ONLY_KEYS))
+}
+
 knobs_with_usage! {
     /// The length of the fault phase, if it is shorter than the system file's.
     TIME "time": Nanos = Nanos::secs(86_400), Nanos::millis(1) => Nanos::secs(86_400),

@@ -8,16 +8,27 @@
 #[cfg(test)]
 mod keys;
 
-use harness::evidence::Term;
+use std::collections::BTreeMap;
+
+use harness::{
+    evidence::Term,
+    obligations::{CAMPAIGN_RUNS, DEFAULT_RUNS},
+};
 
 use super::{
-    SystemFile, faults, operations,
-    operator::{EventInvariant, Property},
+    Node, SystemFile, faults, operations,
+    operator::{Admin, EventInvariant, Property, UPGRADE_SCENARIO},
     steps::StepKind,
     terms::UnmetReason,
 };
 
 pub use super::terms::ObligationKind;
+
+/// Five seeds turn on four of a file's failpoint actions, so this many give each action more than two turns.
+const RUNS_PER_FAILPOINT_ACTION: u64 = 3;
+
+/// As few as one seed in 225 damages a file, and it picks a pattern at random.
+const RUNS_PER_DAMAGE_PATTERN: u64 = 3000;
 
 /// Something that a system file declares, such as an admin command or a kind of fault. A pass counts only if at least
 /// one run exercised it.
@@ -51,6 +62,67 @@ impl Obligation {
         let names = [self.name.as_str(), self.qualifier.as_str()];
         let used = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         self.kind.with(&names[..used])
+    }
+
+    /// If the file names this obligation explicitly, returns how many runs like this one must meet it at least once.
+    /// `admin` is the table or the upgrade that the run's scenario is about.
+    pub fn runs_granted(&self, system: &SystemFile, admin: Option<&str>) -> Option<u64> {
+        let operator = &system.operator;
+        let is_expected = |kind| faults::expected_step_kinds(system).contains(&kind);
+        let is_drawn =
+            |table: &Admin| table.is_in_random_plans && system.members().count() as u64 >= table.machines_min;
+        // One machine of each `[node.NAME]` table that random plans may pick.
+        let member_tables = |applies: fn(&Node) -> bool| -> BTreeMap<&String, &Node> {
+            let members = system.members().map(|node| &system.nodes[node]);
+            members.filter(|node| applies(node)).map(|node| (&node.kind, node)).collect()
+        };
+        let is_required = match self.kind {
+            ObligationKind::Workload | ObligationKind::Verify => true,
+            ObligationKind::Dump | ObligationKind::ReplicaCount => system.client.has_program(),
+            // Another scenario concentrates on a few faults.
+            ObligationKind::Fault => admin.is_none() && system.limits.faults.contains(&self.name),
+            // An invariant with several properties still checks something in a run with one machine.
+            ObligationKind::Invariant => {
+                let compares =
+                    [Property::EqualAtRest, Property::AtMostOne].iter().any(|it| it.as_str() == self.qualifier);
+                let has_others = operator.all_invariants().any(|it| it.name == self.name && it.properties.len() > 1);
+                !(compares && has_others && system.data_nodes().len() < 2)
+            }
+            ObligationKind::Admin if admin.is_some() => admin == Some(&self.name),
+            // The scenario of a campaign mixes all tables with everything else.
+            ObligationKind::Admin => {
+                let table = operator.admins.iter().find(|table| table.name == self.name)?;
+                return is_drawn(table).then_some(CAMPAIGN_RUNS);
+            }
+            // Any table may be the one that starts it.
+            ObligationKind::Spare if operator.admins.is_empty() => true,
+            ObligationKind::Spare if admin.is_none() => {
+                return operator.admins.iter().all(is_drawn).then_some(CAMPAIGN_RUNS);
+            }
+            ObligationKind::Upgrade | ObligationKind::Rollback if is_expected(StepKind::Upgrade) => {
+                return match admin {
+                    Some(UPGRADE_SCENARIO) if self.kind == ObligationKind::Upgrade => Some(DEFAULT_RUNS),
+                    // Only some plans roll back, and not every machine.
+                    Some(UPGRADE_SCENARIO) => Some(CAMPAIGN_RUNS),
+                    None if self.kind == ObligationKind::Upgrade => Some(CAMPAIGN_RUNS),
+                    None => Some(5 * CAMPAIGN_RUNS),
+                    Some(_) => None,
+                };
+            }
+            ObligationKind::Failpoint if admin.is_none() && is_expected(StepKind::Failpoint) => {
+                let tables = member_tables(|node| faults::has_opted_in(node, StepKind::Failpoint));
+                let actions: usize = tables.values().map(|node| node.failpoints.len()).sum();
+                let runs = DEFAULT_RUNS.max(RUNS_PER_FAILPOINT_ACTION * actions as u64);
+                return tables.contains_key(&self.qualifier).then_some(runs);
+            }
+            ObligationKind::Damage if admin.is_none() && system.has_faults => {
+                let tables = member_tables(|node| !node.damage.is_empty());
+                let patterns: usize = tables.values().map(|node| node.damage.len()).sum();
+                return tables.contains_key(&self.qualifier).then_some(RUNS_PER_DAMAGE_PATTERN * patterns as u64);
+            }
+            _ => false,
+        };
+        is_required.then_some(DEFAULT_RUNS)
     }
 
     /// Returns the reason that the summary prints if no run exercised this part of the system file, and none recorded a

@@ -85,8 +85,9 @@ pub struct Admin {
     pub changes_state: bool,
     /// Whether no other table may run at the same time.
     pub is_exclusive: bool,
-    /// Whether the command changes all replicas or none, so that they must agree even before it is retried.
-    pub is_atomic: bool,
+    /// Whether the command changes all replicas or none, so that they must agree even before it is retried. `None`
+    /// if the file does not say.
+    pub atomic: Option<bool>,
 }
 
 /// One step of an admin procedure, such as `{ do = "stop", node = "others" }`.
@@ -421,7 +422,7 @@ fn read_admin(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Res
         timeout: read_duration(&fields, "timeout", DEFAULT_ADMIN_TIMEOUT)?,
         changes_state: fields.optional("changes-state")?.unwrap_or(false),
         is_exclusive: fields.optional("exclusive")?.unwrap_or(false),
-        is_atomic: fields.optional("atomic")?.unwrap_or(false),
+        atomic: fields.optional("atomic")?,
     })
 }
 

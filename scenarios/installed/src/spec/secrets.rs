@@ -1,12 +1,14 @@
 //! Keeps the values of compose variables, which may be secrets, out of plans.
 //!
 //! A system file that was translated from a compose file contains a *reference* in place of each value. The reference
-//! holds the variable's name, a short hash of its value, and the file that can set it. This module expands references
+//! holds the variable's name, an outline of its value, and the file that can set it. This module expands references
 //! with the host's current values. Only the process that executes a run, and the `open` command, see the result.
 //!
 //! Programs may print these values, so `mask` also removes them from the output of a run.
 
 mod event_file;
+mod fingerprints;
+mod large_files;
 mod mask;
 mod parts;
 
@@ -114,40 +116,32 @@ pub fn references_to_wildcards(text: &str, directory: &Path) -> String {
     pattern
 }
 
-/// Returns the name and the recorded hash of each compose variable that `text` refers to, provided that the variable is
-/// set and its value still matches that hash. A later pass counts as a fix only if it ran with the same values as the
-/// failure.
+/// Returns the name of each compose variable that `system` refers to, and the outline of its current value. A later
+/// pass counts as a fix only if it ran with the same outlines as the failure.
 ///
 /// Secrets are skipped, because they are not settings: each member of a team may have a different one.
-pub fn unchanged_setting_hashes(text: &str, directory: &Path) -> Vec<(String, String)> {
-    let mut hashes = Vec::new();
-    for reference in find_references(text, directory) {
-        let Some(value) = &reference.value else { continue };
-        if compose::is_secret(&reference.name, value) || reference.has_changed {
-            continue;
-        }
-        // A reference has the form `${KIND:NAME:HASH:FILE}`.
-        if let Some(hash) = reference.text.split(':').nth(2) {
-            hashes.push((reference.name, hash.to_owned()));
-        }
-    }
-    hashes
+pub fn setting_outlines(system: &SystemFile) -> Vec<(String, String)> {
+    let outline = |Reference { name, value, .. }| {
+        let value = value.filter(|value| !compose::is_secret(&name, value))?;
+        Some((name, compose::outline(&value)))
+    };
+    find_references(&system.text, Path::new(&system.directory)).into_iter().filter_map(outline).collect()
 }
 
-/// Returns the references in `text` to the compose variables that are named like secrets, or hold a URL's password.
-pub fn secret_references(text: &str, directory: &Path) -> Vec<Reference> {
-    let mut references = find_references(text, directory);
-    references.retain(|Reference { name, value, .. }| {
-        value.as_ref().is_some_and(|value| compose::is_secret(name, value) || mask::password_in_url(value).is_some())
-    });
-    references
+/// Whether the plans of `system` leave out values that its programs get.
+pub fn withholds_values(system: &SystemFile) -> bool {
+    system.shell().is_some()
+        || system.text.contains(SECRETS_DIRECTORY)
+        || !find_references(&system.text, Path::new(&system.directory)).is_empty()
 }
 
-/// Returns a message for each compose variable whose value differs from the one that it had when the plan was created.
+/// Returns a message for each compose variable whose outline has changed since the plan was created.
 pub fn changed_variable_messages(system: &SystemFile) -> Vec<String> {
     let changed: BTreeSet<String> = find_references(&system.text, Path::new(&system.directory))
         .into_iter()
-        .filter(|reference| reference.has_changed)
+        .filter(|Reference { outline, value, .. }| {
+            outline.as_ref().zip(value.as_ref()).is_some_and(|(earlier, value)| *earlier != compose::outline(value))
+        })
         .map(|reference| reference.name)
         .collect();
     changed.iter().map(|name| format!("the variable `{name}` has changed since the plan was kept")).collect()

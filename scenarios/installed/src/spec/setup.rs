@@ -11,7 +11,7 @@ use harness::{
 };
 
 use super::{
-    SystemFile, calls, choices, failpoints, function_steps, operator, paths, project_files, repin, secrets, test,
+    SystemFile, calls, choices, failpoints, function_steps, operator, paths, project_files, repin, secrets, stale, test,
 };
 
 impl Setup for SystemFile {
@@ -83,12 +83,15 @@ impl Setup for SystemFile {
     }
 
     fn renewed(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
+        stale::require_current_binaries(self).map_err(|error| error.to_string())?;
         repin::to_current(self, path, upgrade).map_err(|error| error.to_string())
     }
 
     fn outdated(&self) -> Vec<String> {
         let shell_changes = self.shell().map(test::Shell::changed_variable_messages).unwrap_or_default();
-        [repin::outdated_image_messages(self), secrets::changed_variable_messages(self), shell_changes].concat()
+        let stale_binary = Vec::from_iter(stale::require_current_binaries(self).err().map(|error| error.to_string()));
+        [repin::outdated_image_messages(self), secrets::changed_variable_messages(self), shell_changes, stale_binary]
+            .concat()
     }
 
     fn in_folder(&self, directory: &Path) -> Option<Self> {
@@ -131,7 +134,7 @@ impl Setup for SystemFile {
     }
 
     /// Returns the text by which a campaign recognises its system file. It already covers the digests of the images and
-    /// the hashes of compose variables. The `[shell]` table is left out, because the shards of a campaign run in
+    /// the outlines of compose variables. The `[shell]` table is left out, because the shards of a campaign run in
     /// different shells.
     fn identity(&self) -> String {
         test::without_shell_table(&self.text)

@@ -124,7 +124,7 @@ terms! {
         NeverHeld "never-held" "no `acquire` found the lease taken",
         NotTogether "not-together" "no run included both",
         NoRefusal "no-refusal" "no `cas` with a wrong value was rejected",
-        NotLinearizable "not-linearizable" "set `linearizable = true` to check it",
+        NotLinearizable "not-linearizable" "`linearizable = false` allows any result",
         NotCompared "not-compared" "its output was never compared with operations on keys",
         NotReached "not-reached" "no run got that far",
         TestEndsEarly "test-ends-early"
@@ -194,7 +194,7 @@ terms! {
         UnobservedFailpoint "unobserved-failpoint"
             "whether `{1}` reached the failpoint `{0}` (build it with symbols, and with the feature `fail/failpoints`)",
         SharedFailpoint "shared-failpoint"
-            "whether `{1}` reached the failpoint `{0}` (its own `FAILPOINTS` turns on other points; remove that)",
+            "whether `{1}` reached the failpoint `{0}` (`FAILPOINTS` or `fail::cfg` turns on others; remove that)",
         SharedVolume "shared-volume" "lost writes in {0} while another machine that shares it is running",
         ClientEndedEarly "client-ended-early"
             "the effects of faults (the client finished before the first one; add `verify`)",
@@ -213,13 +213,13 @@ terms! {
         UnknownKeys "unknown-keys" "keys that no client wrote (add a `dump` command to `[client]` to detect them)",
         ReadBack "read-back"
             "whether clients can find the keys in each shard (this requires `read` as well as `verify`)",
-        StaleReads "stale-reads" "stale reads during the run (set `linearizable = true` to check for them)",
+        StaleReads "stale-reads" "stale reads during the run (`linearizable = false` allows them)",
         ReplacedCommands "replaced-commands" "the file's `write` and `remove` (`command` replaces them)",
         FailedCas "failed-cas"
             "whether a `cas` was right to fail (a program must add `\"mismatch\": true`, and a command must print no \
              error)",
         Appends "appends"
-            "the order of appends, and their keys during the run (set `linearizable = true` to check them)",
+            "the order of appends, and their keys during the run (`linearizable = false` allows any order)",
         FirstValue "first-value"
             "whether the first value that a read returns comes from `setup` (add `dump` to check it)",
         LastWrite "last-write" "whether the final write persists (the program makes it, and nothing reads it back)",
@@ -232,8 +232,10 @@ terms! {
             "alarms in the log of `{0}` (it printed nothing; make it flush its output, or set `logs`)",
         OneClient "one-client" "concurrent operations (the workload has only one client)",
         StaleWorkloadReads "stale-workload-reads"
-            "stale reads in the workload (set its `linearizable = true` to check for them)",
-        Redelivery "redelivery" "redelivered messages (set `no-redelivery = true` to check for them)",
+            "stale reads in the workload (its `linearizable = false` allows them)",
+        Redelivery "redelivery" "redelivered messages (`no-redelivery = false` allows them)",
+        LateDuplicates "late-duplicates"
+            "duplicates that arrive more than {0} after the faults (raise `recovery` to your redelivery timeout)",
         Tokens "tokens" "fencing tokens (set `tokens = true` to check them)",
         CopyNotAsked "copy-not-asked" "the copy on `{0}` (`{1}` never contacts it; use `$NODE`, or set `stores`)",
         CopyWithoutTake "copy-without-take" "the copy on `{0}` (`take` fails there)",
@@ -249,15 +251,13 @@ terms! {
         UnfinishedCheck "unfinished-check"
             "the state after some faults (a check ended before all machines answered correctly)",
         DifferedUntilRetry "differed-until-retry"
-            "why `{0}` differed until `{1}` ran again (if that command changes all replicas or none, set its \
-             `atomic = true`)",
+            "why `{0}` differed until `{1}` ran again (its `atomic = false` allows that)",
         FailedApply "failed-apply"
             "the state after some operations (`apply` failed, or a fault occurred before the state was read)",
         VaryingWords "varying-words" "the random values and times in the result of an interrupted operation",
         UnknownResult "unknown-result" "the state after a crash during an operation that also fails without the crash",
         ExpiredLines "expired-lines"
             "some lines of `{0}` (they disappeared before their deadlines, which passed during the recovery time)",
-        NoText "no-text" "bytes of `{0}` that are not UTF-8 (they cannot be told apart, so print them in hexadecimal)",
         StateOfNewDisk "state-of-new-disk" "`{0}` on a machine with a new disk (the copies already differed)",
         WorkloadAfterLoss "workload-after-loss"
             "the workload after `{0}`, in runs whose copies did not agree before the faults ended",
@@ -273,6 +273,29 @@ terms! {
             "the workload's writes before `{0}`, for the {1} (this requires reads that query only `$NODE`, either at \
              `remember` or from a single surviving machine)",
         KeptNoWrite "kept-no-write" "the workload's writes before `{0}`, in runs where no read of the {1} returned one",
+    }
+
+    /// The questions that a run raises if it passes only without a guarantee that the file leaves open. The first name
+    /// is the key, and the text says what the run saw.
+    Question {
+        NoOrder "no-order"
+            "no order of the operations explains a read, a `cas` or an append, as after a stale read; set it to `true` \
+             if that is a bug, or to `false` if your system allows it",
+        UndecidedOrder "undecided-order"
+            "the history may not be linearizable, because its check had no result; set it to `true` if it must be, or \
+             to `false` if your system allows stale reads",
+        StaleRead "stale-read"
+            "a read missed an acknowledged write; set it to `true` if that is a bug, or to `false` if your system \
+             allows stale reads",
+        Redelivered "redelivered"
+            "the queue delivered a message again after a client had consumed it; set it to `true` if that is a bug, \
+             or to `false` if your queue delivers at least once",
+        Differed "differed"
+            "the machines disagreed about `{1}` until the command ran again; set it to `true` if that is a bug, or to \
+             `false` if the command changes them one by one",
+        LostWrites "lost-writes"
+            "a `lose` or `wipe` step may have lost any earlier write, and data is gone; set it to `false` on that step \
+             if that is a bug, or to `true` if the step may lose writes; a `remember` step shows what must survive",
     }
 
     /// The excuses, which are events that relax one rule of a checker. For example, a server may exit after a disk
@@ -308,6 +331,8 @@ terms! {
         InjectedAlarm "injected-alarm"
             "an alarm of `{0}` reports a disk error that Reenact injected; to accept it, narrow the pattern in \
              `alarms` or add the failure to `known`: {1}",
+        JumpCounter "jump-counter"
+            "a program was in a busy loop or a long computation, so all processes counted their jumps",
         Overflow "more-notices" "`{0}` logged more such messages; `replay --log info` shows them all",
     }
 

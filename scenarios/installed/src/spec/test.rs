@@ -98,9 +98,6 @@ pub enum EnvironmentMode {
     Shell,
     /// The test runs as root, with an empty home directory and the variables in `env`.
     Isolated,
-    /// The table sets neither `surroundings` nor `results`, so it behaves as it did up to release 0.5.0: the test is
-    /// isolated, and Reenact does not ask its runner for the results of individual cases.
-    Released,
 }
 
 impl Test {
@@ -138,7 +135,7 @@ impl Test {
         }
 
         let results: Option<String> = table.optional("results")?;
-        let mode = read_environment_mode(table.spot("surroundings"), results.is_some())?;
+        let mode = read_environment_mode(table.spot("surroundings"))?;
         if results.as_ref().is_some_and(|pattern| pattern.trim().is_empty() || pattern.contains('\0')) {
             return Err(spot.wrong_value("`results` must name a report, or be `-` for TAP in the output"));
         }
@@ -197,11 +194,9 @@ fn read_command_words(table: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> 
 }
 
 /// Parses the optional `surroundings` key in `[test]`, which selects the test's environment. Without the key, the test
-/// is isolated. If the table has no `results` key either, the test also keeps the behaviour of release 0.5.0.
-fn read_environment_mode(spot: Option<Spot<'_, '_>>, has_results: bool) -> Result<EnvironmentMode, PlanError> {
-    let Some(spot) = spot else {
-        return Ok(if has_results { EnvironmentMode::Isolated } else { EnvironmentMode::Released });
-    };
+/// is isolated.
+fn read_environment_mode(spot: Option<Spot<'_, '_>>) -> Result<EnvironmentMode, PlanError> {
+    let Some(spot) = spot else { return Ok(EnvironmentMode::Isolated) };
     match spot.word("value of `surroundings`", &["shell", "isolated"])? {
         "shell" => Ok(EnvironmentMode::Shell),
         _ => Ok(EnvironmentMode::Isolated),

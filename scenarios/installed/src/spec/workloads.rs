@@ -36,6 +36,8 @@ pub struct WorkloadTable {
     pub every: Nanos,
     /// The guarantees that the checker verifies.
     pub guarantees: Guarantees,
+    /// The key of a guarantee that the table neither gives nor denies.
+    pub unstated_key: Option<&'static str>,
 }
 
 /// An operation of a workload that the user implements, as a command or as a Python function. For example, a queue has
@@ -251,7 +253,13 @@ fn read_table(kind: Kind, spot: &Spot<'_, '_>) -> Result<WorkloadTable, PlanErro
     {
         return Err(spot.wrong_value(format!("a workload has 1 to {CLIENTS_MAX} clients")));
     }
-    Ok(WorkloadTable { kind, command, commands, clients, every, guarantees })
+    let unstated_key = match kind {
+        Kind::Set | Kind::Counter => Some("linearizable"),
+        Kind::Queue if fields.spot(ONCE).is_none() => Some(NO_REDELIVERY),
+        _ => None,
+    };
+    let unstated_key = unstated_key.filter(|key| fields.spot(key).is_none());
+    Ok(WorkloadTable { kind, command, commands, clients, every, guarantees, unstated_key })
 }
 
 /// Rejects the keys in a `[workload.KIND]` table that don't apply to its kind, and a queue that sets both

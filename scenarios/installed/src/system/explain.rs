@@ -22,9 +22,8 @@ use harness::{
 };
 use machine::disk::DiskModel;
 
-use super::shrink::anchors;
 use crate::{
-    check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES, TEST_PASSES},
+    check::{ACKNOWLEDGED, CheckerTag, PROCEDURES_END, SURVIVES, TEST_PASSES, has_tag},
     facts::Operation,
     run::used,
     spec::{
@@ -57,6 +56,10 @@ pub fn report_lines(plan: &Plan<Installed>, result: &Outcome, depth: Depth) -> V
     match depth {
         Depth::IfCheap => {
             lines.extend(late::check_if_only_late(plan, result, REPORT_BUDGET_FACTOR));
+            // A power loss that lost writes is the far likelier cause.
+            if !used::RunNotes::from_result(result).has_lost_writes {
+                lines.extend(client_mistake(&result.verdict).map(str::to_owned));
+            }
 
             if !result.story.as_ref().is_some_and(|story| story.fails_without_power_loss) {
                 let had_power_loss =
@@ -70,7 +73,6 @@ pub fn report_lines(plan: &Plan<Installed>, result: &Outcome, depth: Depth) -> V
             }
         }
         Depth::Until(deadline) => {
-            lines.extend(anchors::fixed_time_warning(plan, result));
             if Instant::now() < deadline {
                 lines.extend(late::check_if_only_late(plan, result, SHRINK_BUDGET_FACTOR));
             }
@@ -187,9 +189,21 @@ pub fn advice_without_faults(system: &SystemFile, verdict: &Verdict) -> Option<S
         }
         SURVIVES => "if such lines change by themselves, give them a deadline, or name them in `ignore`",
         PROCEDURES_END => "the system refuses this step, or its command is wrong",
-        _ => return None,
+        _ => client_mistake(verdict)?,
     };
     Some(advice.to_owned())
+}
+
+/// Names the mistake of a client that gives the same failure with a sound system.
+fn client_mistake(verdict: &Verdict) -> Option<&'static str> {
+    let rule = verdict.fingerprint.split('/').nth(1).filter(|_| has_tag(&verdict.check, CheckerTag::Data))?;
+    match rule {
+        "lost" | "lost-write" | "lost-removal" | "too-low" => Some("a client that hides an error could cause this too"),
+        "doubled" | "duplicate-elements" | "too-high" | "refused-write" => {
+            Some("a client or library that retries a write could cause this too")
+        }
+        _ => None,
+    }
 }
 
 /// Returns the things that an event is about, so that the HTML report can relate events to each other. The start of a

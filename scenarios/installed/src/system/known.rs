@@ -13,7 +13,6 @@ use crate::{
     spec::{
         Installed,
         steps::{Action, StepKind},
-        test::EnvironmentMode,
     },
 };
 
@@ -63,22 +62,11 @@ pub fn identify(plan: &Plan<Installed>, result: &mut Outcome, run_control: RunCo
         Some(index) => result.lead_with(index),
     }
 
-    let subtests = format!("{}/", result.verdict.fingerprint);
-    let has_old_names = plan.setup.test.as_ref().is_some_and(|test| test.environment_mode == EnvironmentMode::Released);
-    if has_old_names && plan.setup.known.iter().any(|entry| entry.text().starts_with(&subtests)) {
-        let remedy = "add `surroundings = \"shell\"` to `[test]`, and use the name that is then reported";
-        result.hints.push(format!("An entry of `known` names a subtest, but this test reports none; {remedy}."));
-    }
-
-    if let Some(entry) = plan.setup.known.iter().find_map(|entry| entry.with_whole_name(&result.verdict.fingerprint)) {
-        result
-            .hints
-            .push(format!("An entry of `known` gives only a part of this name. If it means this case, write {entry}."));
-    }
+    result.hints.extend(plan.setup.known.iter().find_map(|entry| entry.correction(&result.verdict.fingerprint)));
 
     let ingredients = cause::possible_causes(plan, result);
     for hint in &plan.setup.known_hints {
-        let is_similar = !hint.causes_to_confirm(&result.verdict.fingerprint, &ingredients).is_empty();
+        let is_similar = hint.resembles(&result.verdict.fingerprint, &ingredients);
         if is_similar && let Some(note) = hint.note() {
             let sentence = format!("This resembles a known bug, but may be a new one: {note}");
             if !result.hints.contains(&sentence) {

@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use crate::place::{Place, assert_contains, expect};
+use crate::place::{Place, assert_contains, expect, succeed};
 
 /// Fails on purpose in the baseline, after its checks, to show that they ran. In the simulation, new files must get
 /// different inodes, although a real disk reuses them.
@@ -33,4 +33,31 @@ fn overlays_fall_back_to_a_disk_and_clean_up_after_a_killed_command() {
     assert!(!place.work().join("target/reenact/faults-1.toml").exists(), "the simulated run passes");
     let old = place.work().join("node_modules/out/old");
     assert_eq!([&*old, &abandoned, &in_use].map(Path::exists), [true, false, true]);
+}
+
+#[test]
+fn an_interrupted_command_leaves_no_file_of_its_test_on_the_disk() {
+    let place = Place::new();
+    fs::create_dir(place.work().join("node_modules")).unwrap();
+    let marker = place.root().file_name().unwrap().to_str().unwrap();
+    let test = format!(": > node_modules/{marker}; while ls > /dev/null; do :; done");
+    place.write("system.toml", &format!("[test]\ncommand = '{test}'\nsurroundings = 'shell'\ndelay = '0s'"));
+    let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let is_on_disk = || {
+        let parents = ["/tmp".into(), "/var/tmp".into(), place.work().join("target/reenact")];
+        let is_layers = |path: &std::path::PathBuf| path.to_string_lossy().contains("/reenact-layers-");
+        let mut layers = parents.iter().flat_map(|parent| entries(parent)).filter(is_layers);
+        layers.any(|layers| entries(&layers).any(|overlay| overlay.join("upper").join(marker).exists()))
+    };
+
+    let mut command = Command::new(place.compile("refuse"));
+    command.arg(libc::SYS_fsetxattr.to_string()).arg(place.program()).current_dir(place.work());
+    let mut program = command.args(["run", "system.toml", "--seed", "1"]).spawn().unwrap();
+    while !is_on_disk() {
+        assert_eq!(program.try_wait().unwrap(), None, "the run ends too early");
+        std::thread::yield_now();
+    }
+    succeed(Command::new("sh").args(["-c", &format!("kill {}", program.id())]));
+    program.wait().unwrap();
+    assert!(!is_on_disk());
 }

@@ -145,7 +145,7 @@ fn a_command_that_fails_is_a_failure_unless_a_step_has_killed_it() {
 #[test]
 fn a_command_can_stop_faults_for_a_while() {
     let commands = [("singleton_driver_a", "$ANTITHESIS_STOP_FAULTS 5 && sleep 4"), ("eventually_b", "")];
-    let steps = "{ at = '1s', do = 'kill', node = 'db' }, { at = '6s', do = 'kill', node = 'db' }";
+    let steps = "{ at = '1s', do = 'kill', node = 'db', optional = true }, { at = '6s', do = 'kill', node = 'db' }";
     expect(
         with_template(&commands, steps),
         0,

@@ -36,7 +36,7 @@ fn a_check_finds_a_loss_that_later_writes_hide() {
 fn a_check_does_nothing_while_a_fault_lasts() {
     let (system, pause) = (format!("{SERVER}{WRITE}{DUMP}{RUN}"), "{ at = '1s', do = 'pause', node = 'db' }");
     let signs = [Idle(2), Says(wording::FAULT_LASTED), Fact("checked", 0)];
-    expect(Folder::new("").replay(&system, &format!("{pause}, {CHECK}")), 0, &signs);
+    expect(Folder::new("").replay(&system, &format!("{pause}, {CHECK}")), 3, &signs);
 }
 
 #[test]
@@ -189,7 +189,11 @@ fn the_summary_names_a_check_whose_difference_the_last_write_repairs() {
         )
     };
     for (start, is_named) in [("cp log old", true), ("true", false)] {
-        let found = expect(Folder::new("").replay(&system(start), &format!("{KILL}, {CHECK}")), 0, &[]);
+        let found = expect(
+            Folder::new("").replay(&system(start), &format!("{KILL}, {CHECK}")),
+            if is_named { 3 } else { 0 },
+            &[],
+        );
         assert_eq!(found.has(Gap(&["unfinished-check"])), is_named, "{found}");
     }
 }

@@ -127,6 +127,22 @@ fn a_crash_counts_during_a_stop_and_under_a_supervisor() {
 }
 
 #[test]
+fn an_exception_that_ends_a_process_counts_under_a_supervisor() {
+    let folder = Folder::new("");
+    let supervised = |status| {
+        script(&folder, "never", &format!("sleep 3; sh -c 'cat /here/report; exit {status}'; exec sleep 1000"))
+    };
+    for (report, _) in [CRASHES[3], CRASHES[4], CRASHES[7]] {
+        folder.write("report", &format!("{report}\n"));
+        folder.expect(&supervised(1), CLOCK, 1, ENDED);
+        // The program has only logged the error.
+        folder.expect(&supervised(0), CLOCK, 0, PASS);
+    }
+    folder.write("report", &format!("{}\n", EXITS[3]));
+    folder.expect(&supervised(1), CLOCK, 0, PASS);
+}
+
+#[test]
 fn a_container_ends_with_its_main_process() {
     let folder = image::folder(&[]);
     let compose = |end: &str| {

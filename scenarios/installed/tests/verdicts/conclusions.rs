@@ -5,7 +5,7 @@ use std::fs;
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{Is, Lacked, Prints},
+        Sign::{InCorpus, Is, Lacked, Prints},
         expect,
     },
     wording::{REFUTED_STEP, TRIGGERING_FAULT},
@@ -88,12 +88,34 @@ fn a_regression_test_follows_its_bug_to_another_event() {
     expect(folder.line(REPLAY), 1, &[Is("/plans/0/outcome", "fails")]);
     expect(folder.line("confirm kept.toml --runs 10"), 1, &[Is("/answer", "not-fixed")]);
     // Teams list a bug until it is fixed.
-    folder.write("known.toml", &format!("{SAVER}known = ['invariants']\n"));
+    folder.write("known.toml", &format!("{SAVER}known = ['invariants when any cause']\n"));
     expect(folder.line("confirm kept.toml --runs 10 --system known.toml"), 1, &[Is("/answer", "not-fixed")]);
     folder.write("save", "echo >>log; echo >>log; echo >>log; echo >>b; echo >>a");
     expect(folder.line("confirm kept.toml --runs 10"), 1, &[]);
     folder.write("save", "echo >>log; echo >>log; echo >>log");
     expect(folder.line(REPLAY), 0, &[Is("/plans/0/outcome", "ruled-out")]);
+}
+
+#[test]
+fn a_regression_test_follows_its_bug_to_another_time() {
+    // The server crashes if it is stopped within a window that no event announces. The steps begin after one second.
+    let script = |start: &str, width: &str| {
+        format!("sleep {start}; trap 'kill -SEGV $$' TERM; sleep {width} & wait; trap - TERM")
+    };
+    let shrunk = |width: &str| {
+        let folder = server(&script("1.3", width), "{ at = '302ms', do = 'restart', node = 'db' }");
+        expect(folder.run(&["shrink", "plan.toml", "-o", "kept.toml"]), 0, &[]);
+        folder
+    };
+    let wide = shrunk("0.1");
+    wide.write("serve", &script("1.5", "0.1"));
+    expect(wide.line(REPLAY), 1, &[Is("/plans/0/outcome", "fails")]);
+    wide.write("serve", ":");
+    expect(wide.line("confirm kept.toml --runs 10"), 0, &[]);
+
+    let narrow = shrunk("0.004");
+    narrow.write("serve", &script("1.515", "0.004"));
+    expect(narrow.line("confirm kept.toml --runs 10"), 3, &[Is("/answer", "exact-time")]);
 }
 
 #[test]
@@ -129,6 +151,8 @@ fn a_campaign_runs_the_regression_test_of_a_saved_failure() {
     let folder = Folder::new(system);
     folder.write("serve", &format!("mkdir began || {ENDS}"));
     expect(folder.line("fuzz system.toml --seeds 1..4 --no-shrink --corpus target/c"), 1, &[]);
+    folder.write("serve", "mkdir began || :");
+    expect(folder.line("fuzz system.toml --seeds 1..8 --new-build --corpus target/c"), 0, &[InCorpus("resolved")]);
     // The seeds of this campaign find nothing, and neither does the own seed of each saved plan.
     folder.write(
         "serve",

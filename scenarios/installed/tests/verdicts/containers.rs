@@ -50,6 +50,17 @@ fn a_power_loss_takes_what_a_program_in_an_image_has_not_synced() {
 }
 
 #[test]
+fn a_tmpfs_is_empty_after_its_service_stops() {
+    let folder = image::folder(&[]);
+    let with = |keys: &str| format!("services:\n  db: {{image: target/db.tar, {keys}}}{CLIENT}");
+    for fault in ["kill", "restart"] {
+        let step = POWER_LOSS.replace("power-loss", fault);
+        expect(folder.compose(&with("tmpfs: /var/lib/db"), &step), 1, &[Fingerprint("acknowledged/")]);
+        expect(folder.compose(&with("tmpfs: /run"), &step), 0, &[Checked("acknowledged")]);
+    }
+}
+
+#[test]
 fn a_program_gets_the_user_the_variables_and_the_files_of_its_service() {
     let folder = image::folder(&[("/srv/group/", 0o770, [0, 8], "")]);
     folder.write("conf/a", "bound");

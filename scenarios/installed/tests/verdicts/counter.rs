@@ -67,6 +67,7 @@ fn a_saved_plan_records_whether_its_run_started_again_with_the_counter() {
     {
         folder.write("system.toml", &system);
         let found = expect(folder.line("run system.toml --seed 1"), 1, &[]);
+        assert_eq!(found.rows("notices", &["jump-counter"]).count(), usize::from(is_recorded), "{found}");
         let path = found.run()["plan"].as_str().unwrap_or_else(|| panic!("{}", found.run()));
         let plan = fs::read_to_string(folder.path(path)).unwrap();
         let knob = format!("\"count-jumps\" = {is_recorded}");

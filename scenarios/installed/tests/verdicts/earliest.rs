@@ -61,7 +61,7 @@ fn a_known_crash_before_a_restart_hides_no_panic() {
 #[test]
 fn the_signs_of_one_crash_are_one_failure() {
     for node_keys in ["", "restart = 'always'"] {
-        let found = replay(&format!("sleep 1; {PANIC}; exit 101"), node_keys, "'programs-go-on/ended'");
+        let found = replay(&format!("sleep 1; {PANIC}; exit 101"), node_keys, "'programs-go-on/ended when any cause'");
         assert_eq!(found.run()["known"], true, "{found}");
     }
 }
@@ -83,7 +83,7 @@ fn equal_messages_from_different_places_are_two_failures() {
 
 #[test]
 fn an_alarm_for_a_panic_is_not_a_second_failure() {
-    let found = replay(PANIC, "", "'no-alarms']\nalarms = ['panicked'");
+    let found = replay(PANIC, "", "'no-alarms when any cause']\nalarms = ['panicked'");
     assert_eq!(found.run()["known"], true, "{found}");
 }
 

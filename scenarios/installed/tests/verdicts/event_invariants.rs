@@ -92,6 +92,17 @@ fn a_second_loop_or_an_unusual_json_line_hides_no_event() {
 }
 
 #[test]
+fn a_rule_passes_over_an_invalid_json_line_only_if_it_says_so() {
+    let folder = folder();
+    let with_last_line = |line: &str| SERVER.replace("exec sleep", &format!("echo '{line}'\nexec sleep"));
+    folder.write("server.sh", &with_last_line(r#"{"term": nil}"#));
+    folder.expect(&system("", "echo 3"), KILL, 3, NoVerdict("invariant-works"));
+    folder.expect(&system("", "echo 3 handles-null"), KILL, 0, Met(&["invariant", "one-leader"]));
+    folder.write("server.sh", &with_last_line(r#"{"term": "cut o"#));
+    folder.expect(&system("", "echo 3"), KILL, 0, Met(&["invariant", "one-leader"]));
+}
+
+#[test]
 fn a_command_that_crashes_hangs_or_matches_nothing_gives_no_pass() {
     let folder = folder();
     for command in ["echo 3; exit 1", "kill -SEGV $$", "sleep 1d", "true", "echo fine", "echo 9999 no; exit 99"] {

@@ -67,7 +67,7 @@ fn a_restore_may_lose_transfers_but_not_change_the_sum() {
     let system = |surplus: u8| {
         let restore = format!("{{ do = 'run', local = true, command = 'echo add {surplus} > log' }}");
         workloads::system("bank", "", None).replace("./keeper balances $NODE", read)
-            + &format!("[admin.restore]\nsteps = [{{ do = 'wipe' }}, {restore}, {{ do = 'start' }}]\n")
+            + &format!("[admin.restore]\nsteps = [{{ do = 'wipe', may-lose = true }}, {restore}, {{ do = 'start' }}]\n")
     };
     let step = "{ at = '1s', do = 'admin', name = 'restore' }";
     expect(replay(&system(0), step), 0, &[Checked("bank"), ExcusedOnce(&["loss", "restore"])]);

@@ -5,7 +5,7 @@ use std::{fs, process::Command};
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{All, Excuse, Fact, Fingerprint, Gap, Lacked, Met, NoVerdict, Passed, Prints, Quotes, Unmet},
+        Sign::{All, Doubt, Excuse, Fact, Fingerprint, Gap, Lacked, Met, NoVerdict, Passed, Prints, Quotes, Unmet},
         expect,
     },
 };
@@ -27,6 +27,9 @@ fn save() -> Result<(), ()> {
 fn main() {
     let _points = fail::FailScenario::setup();
     let reaction = std::env::args().nth(1).unwrap();
+    if reaction == "configures" {
+        fail::cfg("plain", "off").unwrap();
+    }
     loop {
         match (save(), reaction.as_str()) {
             (Err(()), "panics") => panic!("the state is inconsistent"),
@@ -84,6 +87,7 @@ fn failpoints_are_faults_and_excuse_only_their_own_panics() {
     let scripted = system("retries", "safe = 'return'").replace("/here/server", "sh /here/start.sh");
     let unknown = [Fact("failpoint-reached", 0), Gap(&["shared-failpoint", "safe"])];
     folder.expect(&scripted, &step("safe", "1*return"), 0, All(&unknown));
+    folder.expect(&system("configures", "safe = 'return'"), &step("safe", "1*return"), 0, All(&unknown));
 
     // The first process uses up its hit, and the second one has its own. Only a restart takes that away.
     for (first, starts) in [("true", 2), ("/here/server prepares", 3)] {
@@ -101,6 +105,10 @@ fn failpoints_are_faults_and_excuse_only_their_own_panics() {
     let failure = expect(run(with("complains")), 1, &[Fingerprint("no-alarms/")]);
     let plan = failure.run()["plan"].as_str().expect("the plan is saved").to_owned();
     expect(run(system("retries", "safe = 'return'")), 0, &[Unmet(&["failpoint", "safe"], &["never-hit"])]);
+    // A default run is long enough to expect a hit.
+    expect(folder.line("run system.toml"), 3, &[Doubt("never-met"), Unmet(&["failpoint", "safe"], &["never-hit"])]);
+    folder.write("system.toml", &with("retries"));
+    expect(folder.line("run system.toml"), 0, &[]);
 
     assert!(Command::new("strip").arg(folder.path("server")).status().is_ok_and(|status| status.success()));
     folder.expect(&with("retries"), &step("save", "return"), 0, Gap(&["unobserved-failpoint", "save"]));

@@ -145,7 +145,10 @@ fn a_changed_script_is_confirmed_only_against_its_earlier_copy() {
 #[test]
 fn no_entry_of_known_hides_the_failure_that_is_confirmed() {
     let folder = Folder::new("");
-    let text = system("command = '/here/keeper serve log --loses'", &format!("{KILLS}\nknown = ['lost-write']"));
+    let text = system(
+        "command = '/here/keeper serve log --loses'",
+        &format!("{KILLS}\nknown = ['lost-write when any cause']"),
+    );
     keep(&folder, &text);
     expect(folder.line("confirm kept/small.toml --runs 1"), 1, &[Is("/answer", "not-fixed")]);
 }
@@ -206,18 +209,18 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
     let read = |ending| fs::read_to_string(folder.path(&format!("target/reenact/faults-1.{ending}"))).unwrap();
     let plan = read("toml");
     let system = &plan[plan.find("reenact = 1").unwrap()..plan.find("[recorded]").unwrap()];
+    assert!(!plan.contains("hun"), "{plan}");
     assert!(["hun", "sesame", "xyzzy", "plugh"].iter().all(|secret| !system.contains(secret)), "{plan}");
     let replay = || folder.run(&["replay", "--as-recorded", "target/reenact/faults-1.toml"]);
     assert!(!replay().1.contains(wording::HAS_CHANGED));
-    folder.write(".env", &variables.replace("plugh", "other"));
+    folder.write(".env", &variables.replace("plugh", "else"));
     folder.write("mounted", "2");
     expect(replay(), 5, &[Prints("*2"), Says(wording::WORD_CHANGED), Says(wording::MOUNT_CHANGED)]);
     folder.write("my vars.env", "");
     expect(replay(), 3, &[Prints("`FILED`"), Prints("my vars.env")]);
-    folder.write(".env", &variables.replace("plugh", "'two words'"));
+    folder.write(".env", variables);
     folder.write("compose.yaml", &text.replace("{ready:", "{files: {pass: 'db:${TOKEN}'}, ready:"));
-    let hidden = [Prints("compose.yaml:5:5:"), Prints("db:${env:TOKEN:")];
-    expect(folder.line("plan compose.yaml --seed 1"), 0, &hidden);
+    expect(folder.line("plan compose.yaml --seed 1"), 0, &[Prints("db:${env:TOKEN:")]);
 }
 
 #[test]

@@ -47,7 +47,7 @@ fn until_stops_only_at_a_failure_with_its_text() {
 #[test]
 fn until_does_not_stop_at_a_known_failure() {
     let folder = with_saver();
-    folder.write("system.toml", &system("races", &format!("known = ['programs-go-on/*']\n{DROP}")));
+    folder.write("system.toml", &system("races", &format!("known = ['programs-go-on/* when any cause']\n{DROP}")));
     let line = format!("fuzz system.toml {FOCUS} --seeds 9..13 --jobs 1 --no-shrink --until gone");
     let found = expect(folder.line(&line), 0, &[]);
     assert!(found.runs.iter().any(|run| run["known"] == true) && found.runs.len() == 5, "{:?}", found.runs);

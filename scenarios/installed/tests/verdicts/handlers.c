@@ -18,6 +18,7 @@ static volatile int has_crashed, is_probing;
 static int is(const char *name) { return !strcmp(mode, name); }
 
 static void handle(int signal) {
+    if (is("fetches")) sleep(15), mode = "repairs";
     if (is("repairs")) return (void)mprotect(table, 1, PROT_WRITE);
     if (is("jumps") || is_probing) siglongjmp(back, 1);
     dprintf(2, "please send us this log\n");
@@ -41,7 +42,7 @@ static void give_up(void) {
 static void *look_up(void *unused) {
     sleep(1);
     if (is("aborts")) abort();
-    if (is("repairs")) table = mmap(0, 1, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (is("repairs") || is("fetches")) table = mmap(0, 1, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (!sigsetjmp(back, 1)) ++*table;
     give_up();
     return unused;

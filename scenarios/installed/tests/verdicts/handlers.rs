@@ -3,10 +3,11 @@
 use crate::{
     folder::Folder,
     functions::compile,
-    outcome::Sign::{All, Cause, Passed, Quotes, Signal},
+    outcome::Sign::{All, Cause, Class, Passed, Quotes, Signal},
 };
 
 const MARK: &str = "{ at = '0s', do = 'mark' }";
+const KILL: &str = "{ at = '3.9s', do = 'kill', node = 'db' }";
 
 fn with_server() -> Folder {
     let folder = Folder::new("");
@@ -31,7 +32,7 @@ fn a_handler_does_not_hide_a_crash() {
         folder.expect(&restarting(mode), MARK, 1, All(&in_look_up(11)));
     }
     folder.expect(&restarting("aborts"), MARK, 1, All(&in_look_up(6)));
-    folder.expect(&restarting("hangs"), "{ at = '3.9s', do = 'kill', node = 'db' }", 1, Signal(11));
+    folder.expect(&restarting("hangs").replace("'8s'", "'1s'"), KILL, 1, Signal(11));
     folder.expect(&system("while :; do /here/server exits; done", ""), MARK, 1, Signal(11));
 
     // Earlier releases reported this exit, so `known` entries have its fingerprint.
@@ -45,6 +46,14 @@ fn a_program_may_exit_after_it_recovered_from_a_fault() {
     for mode in ["jumps", "repairs"] {
         folder.expect(&restarting(mode), MARK, 0, Passed(1));
     }
+}
+
+#[test]
+fn a_slow_handler_is_not_a_crash() {
+    let folder = with_server();
+    let system = restarting("fetches").replace("'8s'", "'20s'");
+    folder.expect(&system, MARK, 0, Passed(1));
+    folder.expect(&system, KILL, 3, Class("inconclusive"));
 }
 
 #[test]

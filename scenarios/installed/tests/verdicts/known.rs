@@ -76,3 +76,12 @@ fn a_malformed_entry_is_refused() {
         expect(Folder::new(&system(entry)).run(&["run", "system.toml"]), 2, &[Prints(remedy)]);
     }
 }
+
+#[test]
+fn an_entry_that_names_no_reason_or_half_a_word_accepts_nothing() {
+    for (entry, status) in [("db: exit", 1), ("tale lock", 1), ("db: exit when any cause", 3), ("stale lock", 3)] {
+        let folder = Folder::new("");
+        folder.write_plan(&system(&format!("'{entry}'")), &kills(&["a"]));
+        expect(folder.line("replay plan.toml"), status, &[]);
+    }
+}

@@ -23,7 +23,7 @@ fn steps_can_name_the_machine_of_a_fault_and_its_peers() {
     let pause = "do = 'pause', node = 'leader'";
     expect(Folder::new("").replay(&system, &steps(pause, "faulted")), 1, &[Quotes("at db-2")]);
     expect(Folder::new("").replay(&system, &steps(pause, "others")), 0, &[Fact("admin-ended", 3)]);
-    expect(Folder::new("").replay(&system, &steps("do = 'mark'", "others")), 0, &[Idle(3)]);
+    expect(Folder::new("").replay(&system, &steps("do = 'mark'", "others")), 3, &[Idle(3)]);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn a_spare_machine_that_has_left_again_gets_no_command() {
         Folder::new("").replay(&system, &format!("{first}, {rest}"))
     };
     let (look, remove) = ("do = 'admin', name = 'look', node = 'faulted'", "do = 'admin', name = 'remove'");
-    expect(replay(&format!("{{ after = 2, {remove} }}, {{ after = 3, {look} }}")), 0, &[Idle(4)]);
+    expect(replay(&format!("{{ after = 2, {remove} }}, {{ after = 3, {look} }}")), 3, &[Idle(4)]);
     // The command fails while the machine is down, and is not retried.
     expect(
         replay(&format!("{{ after = 2, {look} }}, {{ after = 3, wait = '1s', {remove} }}")),

@@ -82,7 +82,9 @@ fn operations_may_fail_while_a_program_starts() {
 
 #[test]
 fn a_damaged_machine_may_refuse_the_reads_of_a_workload() {
-    let system = format!("[node.db]\ncount = 3\ncommand = '/here/keeper member'\nenv = {{ STAYS = 'yes' }}\n{SET}");
+    let system = format!(
+        "[node.db]\ncount = 3\ncommand = '/here/keeper member'\nenv = {{ STAYS = 'yes' }}\n{SET}linearizable = false\n"
+    );
     expect(
         replay(&system, "{ at = '1s', do = 'damage', node = 'db-3', path = 'log' }"),
         0,
@@ -94,7 +96,7 @@ fn a_damaged_machine_may_refuse_the_reads_of_a_workload() {
 fn the_summary_names_a_machine_on_which_no_take_works() {
     let queue = "[workload.queue]\nput = './keeper put db $VALUE'\ntake = '[ $NODE = db ] || exit 98; ./keeper take db'\n\
                  acknowledge = './keeper acknowledge db $RECEIPT'\n";
-    let system = format!("{}[node.other]\ncommand = 'sleep 1000'\n{queue}", member(""));
+    let system = format!("{}[node.other]\ncommand = 'sleep 1d'\n{queue}", member(""));
     expect(replay(&system, CLOCK), 0, &[Gap(&["copy-without-take", "other"])]);
 }
 
@@ -198,11 +200,13 @@ fn a_copy_that_lags_behind_a_restore_does_not_hide_the_rise_of_a_counter() {
     let restore = |command: &str, lagging: &str| {
         let system = format!(
             "{}count = 2\n[workload.counter]\nadd = './keeper increase db-1 $VALUE'\nevery = '50ms'\n\
+             linearizable = false\n\
              read = '''old=$(./keeper get db-1 old); case $NODE in {lagging}) ;; *) old=;; esac\n\
              if [ -n \"$old\" ] && mkdir /tmp/$NODE; then echo $old; else ./keeper sum db-1; fi'''\n\
              [admin.p]\nsteps = [{{ do = 'run', command = './keeper backup db-1 > /tmp/all' }}, \
              {{ do = 'wait', for = '1s' }}, {{ do = 'run', command = './keeper sum db-1 > /tmp/old' }}, \
-             {{ do = 'wipe', node = 'all' }}, {{ do = 'start', node = 'all' }}, {{ do = 'run', command = \
+             {{ do = 'wipe', node = 'all', may-lose = true }}, {{ do = 'start', node = 'all' }}, \
+             {{ do = 'run', command = \
              './keeper restore db-1 \"$(cat /tmp/all)\" && ./keeper set db-1 old $(cat /tmp/old) && \
              ./keeper {command} db-1' }}]\n",
             member("forgets increase p")

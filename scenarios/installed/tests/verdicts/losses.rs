@@ -4,7 +4,7 @@
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{self, Checked, Class, Excuse, ExcusedOnce, Fingerprint, Gap, Idle, Is, Machine, Not, Says},
+        Sign::{self, Asks, Checked, Class, Excuse, ExcusedOnce, Fingerprint, Gap, Idle, Is, Machine, Not, Says},
         expect,
     },
     wording,
@@ -98,7 +98,7 @@ fn remember_does_not_excuse_what_the_only_copy_has_lost_before() {
 
 #[test]
 fn remember_accepts_an_empty_replica_only_if_another_one_has_data() {
-    for (emptied, status, sign) in [("db-1", 0, Gap(&["kept-no-write", "p"])), ("all", 1, Class("safety"))] {
+    for (emptied, status, sign) in [("db-1", 3, Asks("admin.p.steps.may-lose")), ("all", 1, Class("safety"))] {
         let system = format!(
             "[node.db]\ncount = 2\ncommand = 'STALE=yes /here/keeper member'\n[admin.p]\nsteps = [\
              {{ do = 'stop', node = 'all' }}, {{ do = 'run', node = '{emptied}', local = true, command = 'rm log' }}, \
@@ -177,7 +177,9 @@ fn a_survivor_that_reads_from_the_primary_shows_nothing_to_keep() {
 fn the_summary_says_if_the_survivor_had_nothing_to_keep() {
     let spare = "[node.new]\nspare = true\ncommand = 'PROMOTE=yes /here/keeper member'";
     let migration = "{ do = 'start', node = 'new' }, { do = 'lose' }";
-    run((1, "db-1"), spare, migration, 0, &[Gap(&["kept-no-write", "p"])]);
+    run((1, "db-1"), spare, migration, 3, &[Asks("admin.p.steps.may-lose")]);
+    let migration = migration.replace("'lose'", "'lose', may-lose = true");
+    run((1, "db-1"), spare, &migration, 0, &[Gap(&["kept-no-write", "p"])]);
 }
 
 #[test]
@@ -273,7 +275,7 @@ fn a_loss_demands_no_order_of_keys_that_the_file_does_not_promise() {
         )
     };
     let step = "{ at = '1s', do = 'admin', name = 'p' }";
-    Folder::new("").expect(&system(""), step, 0, EXCUSED);
+    Folder::new("").expect(&system("linearizable = false"), step, 0, EXCUSED);
     Folder::new("").expect(&system("linearizable = true"), step, 1, Fingerprint("linearizable/no-order"));
 }
 
@@ -287,7 +289,7 @@ fn workers_start_again_after_all_have_failed_to() {
     folder.write("workloads.py", include_str!("../programs/keeper/workloads.py"));
     let system = format!(
         "[node.db]\ncommand = '/here/keeper services log --'\n[workload.set]\ncommand = '{start}'\nevery = '50ms'\n\
-         [admin.p]\nsteps = [{{ do = 'wipe' }}, {{ do = 'start' }}]\n[run]\ntime = '3s'\n"
+         [admin.p]\nsteps = [{{ do = 'wipe', may-lose = true }}, {{ do = 'start' }}]\n[run]\ntime = '3s'\n"
     );
     folder.write_plan(&system, "{ at = '200ms', do = 'admin', name = 'p' }");
     let (status, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);

@@ -6,7 +6,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{Excuse, Is, Lacked, NoVerdict, Passed, Subject},
+        Sign::{Excuse, Fingerprint, Is, Lacked, NoVerdict, Passed, Subject},
         expect,
     },
 };
@@ -90,9 +90,10 @@ fn a_runner_whose_status_is_lost_leaves_no_verdict() {
 
 #[test]
 fn a_table_without_surroundings_does_not_lose_the_failure_of_a_runner() {
-    for (failures, status, sign) in [(1, 3, NoVerdict("test-results")), (0, 0, Passed(1))] {
-        let folder = Folder::new(&format!("[test]\ncommand = 'sh runner {failures} || true'\n"));
-        folder.write("runner", RUNNER);
+    for (outcome, status, sign) in [("failed", 1, Fingerprint("test-passes/fails/a")), ("passed", 0, Passed(1))] {
+        let folder = Folder::new("[test]\ncommand = 'cat events > $REENACT_RESULTS/cases || true'\n");
+        // These are the events of the hooks for Python.
+        folder.write("events", &format!("begin\nstart\ta\n{outcome}\ta\nend\ta\n"));
         expect(folder.line("run system.toml --seed 1"), status, &[sign]);
     }
 }

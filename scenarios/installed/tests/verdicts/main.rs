@@ -88,6 +88,7 @@ mod sweeps;
 mod tested;
 mod threads;
 mod tools;
+mod unstated;
 mod vdso;
 mod wording;
 mod workloads;

@@ -170,10 +170,33 @@ fn a_plan_that_a_person_has_written_needs_all_of_its_steps() {
     let waits = "{ on = { fact = 'log', line = 'recovered' }, within = '1s', do = 'kill', node = 'db' }";
     folder.write_plan(SERVER, &format!("{{ at = '100ms', do = 'kill', node = 'db', down = '10ms' }}, {waits}"));
     folder.write("recover", "echo recovered");
-    expect(folder.line("replay plan.toml --present"), 0, &[]);
+    expect(folder.line("replay plan.toml"), 0, &[]);
     folder.write("recover", "echo reworded");
-    expect(folder.line("replay plan.toml --present"), 3, &[Class("unarmed"), Idle(2)]);
+    let plan = fs::read_to_string(folder.path("plan.toml")).unwrap();
+    let with_knobs = plan.replace("'faults'", "'hand-written'\nknobs = { rest = '1s' }");
+    for plan in [&plan, &with_knobs] {
+        folder.write("plan.toml", plan);
+        for line in ["replay plan.toml", "replay plan.toml --present", "replay plan.toml --seeds 2..3"] {
+            expect(folder.line(line), 3, &[Class("unarmed"), Idle(2)]);
+        }
+        expect(folder.line("fuzz --plan plan.toml --seeds 1..2 --no-shrink --new-build --corpus target/c"), 3, &[]);
+    }
+    folder.write("plan.toml", &plan.replace("within = '1s'", "within = '1s', optional = true"));
     expect(folder.line("replay plan.toml"), 0, &[Idle(2)]);
+}
+
+#[test]
+fn only_the_steps_that_a_person_adds_to_a_random_plan_are_needed() {
+    let folder = Folder::new(SERVER);
+    folder.write("recover", "");
+    let (_, plan) = folder.run(&["plan", "system.toml", "--seed", "1"]);
+    let plan = &plan[plan.find("reenact = 1").unwrap()..plan.rfind(']').unwrap()];
+    for (mark, status) in [("", 3), (", optional = true", 0)] {
+        let step =
+            format!("{{ on = {{ fact = 'log', line = 'never' }}, within = '1s', do = 'kill', node = 'db'{mark} }}");
+        folder.write("plan.toml", &format!("{plan}{step}]"));
+        expect(folder.line("replay plan.toml"), status, &[]);
+    }
 }
 
 #[test]

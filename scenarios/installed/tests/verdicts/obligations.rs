@@ -7,7 +7,7 @@ use crate::{
     image,
     outcome::{
         Outcome,
-        Sign::{Checked, Fingerprint, Held, Impossible, Met, NoVerdict, Not, Quotes, Subject, Unmet},
+        Sign::{Checked, Doubt, Fingerprint, Held, Impossible, Met, NoVerdict, Not, Prints, Quotes, Subject, Unmet},
         expect,
     },
     workloads,
@@ -31,7 +31,7 @@ fn a_cas_is_judged_or_named_as_not_judged() {
         format!("{server}{CLIENT}cas = './keeper cas db $KEY $OLD $VALUE'\nevery = '20ms'\n{promise}\n{RUN}[]")
     };
 
-    expect(run(&system("careless", ""), &[]), 0, &[Unmet(&["comparison"], &["not-linearizable"])]);
+    expect(run(&system("careless", "linearizable = false"), &[]), 0, &[Unmet(&["comparison"], &["not-linearizable"])]);
     expect(run(&system("careless", "linearizable = true"), &[]), 1, &[Fingerprint("linearizable/")]);
     expect(run(&system("sound", "linearizable = true"), &[]), 0, &[Met(&["comparison"])]);
 }
@@ -61,6 +61,42 @@ fn an_at_most_one_without_a_claim_is_not_judged() {
     ] {
         expect(run(&system(command), &[]), 0, &[sign]);
     }
+}
+
+#[test]
+fn a_default_run_proves_nothing_if_something_that_the_file_names_never_ran() {
+    let system = |claim: &str, faults: &str| {
+        format!(
+            "[node.db]\ncount = 2\ncommand = 'exec sleep 1d'\nready = 'true'\n\
+             [invariant.leads]\nlocal = true\nproperty = 'at-most-one'\ncommand = '{claim}'\n{RUN}[{faults}]"
+        )
+    };
+    let claims = "[ $NODE = db-2 ] || echo leads";
+    expect(Folder::new(&system(claims, "'kill'")).line("run system.toml"), 0, &[]);
+    // No procedure starts the spare. Nothing writes, so a full disk makes no call fail.
+    let with_spare = system(claims, "'kill'") + "\n[node.unused]\nspare = true\ncommand = 'exec sleep 1d'";
+    for broken in [with_spare, system("true", "'kill'"), system(claims, "'kill', 'disk-full'")] {
+        let folder = Folder::new(&broken);
+        expect(folder.line("run system.toml"), 3, &[Doubt("never-met")]);
+        expect(folder.line("run system.toml --seeds 1..2"), 0, &[]);
+    }
+
+    let folder = Folder::new(&system("true", "'kill'"));
+    expect(folder.line("fuzz system.toml --seeds 1..20 --corpus target/corpus"), 3, &[Doubt("never-met")]);
+    expect(folder.line("corpus merge target/corpus --corpus target/merged"), 3, &[Prints("leads")]);
+    folder.write_plan(&system("true", "'kill'"), "{ at = '0s', do = 'kill', node = 'db-1' }");
+    expect(folder.line("replay plan.toml --seeds 1..20"), 0, &[]);
+}
+
+#[test]
+fn a_default_run_proves_nothing_if_a_dump_was_never_compared() {
+    let system =
+        |operations: &str| format!("{SERVER}[client]\n{operations}dump = '/here/keeper dump $NODE'\n{RUN}['kill']");
+    let writes = "write = '/here/keeper set db $KEY $VALUE'\nread = '/here/keeper get db $KEY'\n";
+    expect(run(&system(writes), &[]), 0, &[Met(&["dump"])]);
+    // This client never prints its operations.
+    let silent = system("command = 'for turn in 1 2 3 4 5 6; do /here/keeper set db a 1; sleep 0.5; done'\n");
+    expect(Folder::new(&silent).line("run system.toml"), 3, &[Doubt("never-met"), Unmet(&["dump"], &["not-compared"])]);
 }
 
 #[test]

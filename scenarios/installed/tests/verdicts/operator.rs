@@ -80,7 +80,7 @@ fn a_restore_may_lose_only_writes_after_its_backup() {
     folder.expect(&system(remember, "cat", ""), step, 0, Checked("acknowledged"));
     folder.expect(&system(remember, "head -n 1", ""), step, 1, LOST);
     folder.expect(&system(remember, "cat", ", may-lose = false"), step, 1, LOST);
-    folder.expect(&system("", "head -n 1", ""), step, 0, Gap(&["kept-without-dump", "restore"]));
+    folder.expect(&system("", "head -n 1", ", may-lose = true"), step, 0, Gap(&["kept-without-dump", "restore"]));
 }
 
 #[test]
@@ -209,5 +209,19 @@ fn status_99_of_an_admin_command_is_an_objection() {
             let system = format!("admin.verify = {table}\n[node.db]\ncommand = 'exec sleep 1d'\n[run]\ntime = '2s'\n");
             Folder::new("").expect(&system, step, wanted, sign);
         }
+    }
+}
+
+#[test]
+fn bytes_that_are_not_text_are_told_apart() {
+    // The last pair ends in the middle of a character.
+    for (one, other, status) in [("376", "376", 0), ("376", "377", 1), ("342", "343", 1)] {
+        let folder = Folder::new("");
+        folder.write("print.sh", &format!(r"[ $NODE = db-2 -a -e changed ] && printf '\{other}' || printf '\{one}'"));
+        let system = "[node.db]\ncount = 2\ncommand = 'sleep 3; touch changed; exec sleep 1d'\nready = 'true'\n\
+                      [invariant.same]\nlocal = true\ncommand = 'sh /here/print.sh'\nproperty = 'equal-at-rest'\n\
+                      [run]\ntime = '4s'\nrecovery = '1s'\n";
+        let sign = if status == 0 { Checked("invariants") } else { Fingerprint("invariants/differs") };
+        folder.expect(system, "{ at = '0s', do = 'mark' }", status, sign);
     }
 }

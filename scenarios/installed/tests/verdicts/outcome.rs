@@ -48,6 +48,8 @@ pub enum Sign<'a> {
     Held(&'a str, &'a str, u64),
     /// The thing with this term could not be checked.
     Gap(&'a [&'a str]),
+    /// The verdict depends on this key, which the system file does not set.
+    Asks(&'a str),
     /// The excuse with this term relaxed a checker.
     Excuse(&'a [&'a str]),
     /// It did so exactly once.
@@ -182,6 +184,7 @@ impl Outcome {
                 items(&evidence["assertions"]).any(|it| it["kind"] == kind && it["name"] == name && it["held"] == runs)
             }
             Sign::Gap(term) => self.rows("gaps", term).next().is_some(),
+            Sign::Asks(key) => self.rows("unstated", &[]).any(|row| row["key"] == key),
             Sign::Excuse(term) => self.rows("excuses", term).next().is_some(),
             Sign::ExcusedOnce(term) => self.rows("excuses", term).any(|row| row["count"] == 1),
             Sign::Met(term) => self.rows("met", term).next().is_some(),

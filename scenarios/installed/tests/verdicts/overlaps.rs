@@ -3,7 +3,7 @@
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{Excuse, Fingerprint, Gap, Not},
+        Sign::{Asks, Excuse, Fingerprint, Gap, Not},
         expect,
     },
 };
@@ -65,7 +65,8 @@ fn a_retry_does_not_hide_replicas_that_disagree() {
     let gap = Gap(&["differed-until-retry", "voters", "demote"]);
     let differs = Fingerprint("invariants/differs/voters");
     expect(Folder::new("").replay(&system("db-1", "atomic = true"), step), 1, &[differs]);
-    expect(Folder::new("").replay(&system("db-1", ""), step), 0, &[gap]);
+    expect(Folder::new("").replay(&system("db-1", "atomic = false"), step), 0, &[gap]);
+    expect(Folder::new("").replay(&system("db-1", ""), step), 3, &[Asks("admin.demote.atomic")]);
     expect(Folder::new("").replay(&system("nothing", "atomic = true"), step), 0, &[Not(&gap)]);
     expect(Folder::new("").replay(&system("nothing", ""), step), 0, &[Not(&gap)]);
 }

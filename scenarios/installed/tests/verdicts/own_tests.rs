@@ -140,21 +140,21 @@ fn a_large_directory_keeps_its_times_and_an_empty_one_exists() {
 }
 
 #[test]
-fn in_a_released_table_neither_a_known_case_nor_a_removed_one_hides_a_failure() {
-    let script = "echo FAILED a.py::test_old; echo FAILED a.py::test_new; echo 2 failed, 1 passed in 0.1s; exit 1";
-    let (folder, table) = (project(script), "[test]\ncommand = 'sh check.sh'\n");
+fn neither_a_known_case_nor_a_removed_one_hides_a_failure() {
+    let script = "echo not ok 1 - test_old; echo not ok 2 - test_new; echo ok 3 - other; exit 1";
+    let (folder, table) = (project(script), "[test]\ncommand = 'sh check.sh'\nresults = '-'\n");
     folder.write("system.toml", &format!("{table}[run]\nknown = ['test_old']"));
-    expect(folder.line("run system.toml --seed 1"), 1, &[Fingerprint("test-passes/fails/a.py::test_new")]);
+    expect(folder.line("run system.toml --seed 1"), 1, &[Fingerprint("test-passes/fails/test_new")]);
     folder.accept_weak("target/reenact/faults-1.toml");
     let regression = "replay target/reenact/faults-1.toml --system system.toml";
-    folder.write("check.sh", "echo 2 passed, 1 skipped in 0.1s");
-    expect(folder.line(regression), 3, &[Lacked(&["test-cases", "3"])]);
-    folder.write("check.sh", "echo 3 passed in 0.1s");
+    folder.write("check.sh", "echo ok 1 - test_old; echo 'ok 2 - test_new # SKIP'; echo ok 3 - other");
+    expect(folder.line(regression), 3, &[Lacked(&["test-case", "test_new"])]);
+    folder.write("check.sh", "echo ok 1 - test_new");
     expect(folder.line(regression), 0, &[]);
-    folder.write("system.toml", &table.replace("sh check.sh", "echo 3 passed in 0.1s"));
+    folder.write("system.toml", &table.replace("sh check.sh", "echo ok 1 - test_new"));
     expect(folder.line(regression), 3, &[Lacked(&["test-line", "sh check.sh"])]);
-    folder.write("system.toml", &format!("{table}[run]\nknown = ['test-passes/fails/a.py::test_old']"));
-    folder.write("check.sh", "echo FAILED a.py::test_old; sleep 1d");
+    folder.write("system.toml", &format!("{table}[run]\nknown = ['test-passes/fails/test_old']"));
+    folder.write("check.sh", "echo not ok 1 - test_old; sleep 1d");
     expect(folder.line("run system.toml --seed 1"), 1, &[Fingerprint("test-passes/fails/timeout")]);
 }
 
@@ -162,11 +162,11 @@ fn in_a_released_table_neither_a_known_case_nor_a_removed_one_hides_a_failure() 
 fn an_entry_accepts_only_a_whole_name() {
     let folder = project("echo not ok 1 - test_save_all; exit 1");
     let corrected = "write \"test-passes/fails/test_save_all\"";
-    for keys in ["", "old-known-rules = true", "results = '-'"] {
+    for keys in ["", "old-known-rules = true"] {
         // Status 3 says that the only run ended in a known failure.
         for (name, status) in [("test_save", 1), ("test_save_all", 3)] {
             let known = format!("[run]\nknown = ['test-passes/fails/{name}']");
-            folder.write("system.toml", &format!("[test]\ncommand = 'sh check.sh'\n{keys}\n{known}"));
+            folder.write("system.toml", &format!("[test]\ncommand = 'sh check.sh'\nresults = '-'\n{keys}\n{known}"));
             let (actual, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
             assert_eq!((actual, crate::folder::one_line(&text).contains(corrected)), (status, status == 1), "{text}");
         }

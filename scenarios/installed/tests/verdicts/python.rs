@@ -166,6 +166,19 @@ else:
 
 #[test]
 #[ignore = "slow: it needs Python"]
+fn a_library_sees_the_variables_of_its_own_command() {
+    let folder = Folder::with_knobs("forks = true");
+    folder.write("packages/library.py", "import os\nNODE = os.environ['NODE']");
+    folder.write("a.py", "import os, library\nprint(library.NODE == os.environ['NODE'])");
+    let system = format!(
+        "{SERVER}count = 2\n[client]\nverify = './keeper dump db-1'\nenv = {{ PYTHONPATH = '/here/packages' }}\n\
+         [invariant.own]\ncommand = 'python3 a.py'\nproperty = 'equal-at-rest'\n[run]\ntime = '1s'\nrecovery = '1s'\n"
+    );
+    folder.expect(&system, "{ at = '0s', do = 'mark' }", 0, Checked("invariants"));
+}
+
+#[test]
+#[ignore = "slow: it needs Python"]
 fn an_impatient_client_avoids_a_silent_machine() {
     let succeeded = |knobs| {
         let folder = Folder::with_knobs(knobs);

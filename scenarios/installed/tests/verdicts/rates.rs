@@ -44,9 +44,8 @@ fn a_rate_sets_the_seeds_and_replaces_the_old_build_until_the_plan_is_edited() {
     assert_eq!(expect(folder.line(REPLAY), 1, &[]).runs.len(), 1);
     expect(folder.line("confirm kept.toml"), 1, &[Is("/answer", "not-fixed")]);
     folder.write("recover", "");
-    expect(folder.line(REPLAY), 0, &[Passed(5), Is(IS_WEAK, "false")]);
-    // Only an expensive test stops early.
-    expect(folder.line("confirm kept.toml"), 0, &[Is("/sightings/passes", "200")]);
+    // The plan's own seed and the ten that failed come first. Only an expensive test stops early.
+    expect(folder.line(REPLAY), 0, &[Passed(211), Is(IS_WEAK, "false")]);
     folder.write("recover", "dd if=/dev/zero of=/dev/null bs=1 count=8000");
     expect(folder.line("confirm kept.toml"), 0, &[Is("/sightings", r#"{"failures": 10, "seeds": 10, "passes": 20}"#)]);
     folder.write("recover", "");
@@ -127,6 +126,7 @@ fn a_pass_needs_only_the_variables_that_the_test_mentions() {
     let replay = "replay target/reenact/faults-1.toml --present --seeds 1";
     expect(folder.line(replay), 3, &[Lacked(&["variable", "CACHE_MODE"])]);
     folder.write("check.sh", "true");
+    expect(Folder::finish(folder.command(&Vec::from_iter(replay.split(' '))).env("CACHE_MODE", "eager")), 3, &[]);
     expect(Folder::finish(folder.command(&Vec::from_iter(replay.split(' '))).env("CACHE_MODE", "lazy")), 0, &[]);
 }
 
@@ -147,6 +147,27 @@ fn a_system_file_in_a_cargo_project_reaches_its_target_and_notices_changes() {
         5,
         &[Prints("/here/target/debug/server")],
     );
+}
+
+#[test]
+fn a_binary_that_is_older_than_its_sources_is_refused() {
+    let folder = Folder::new(&SERVER.replace("/here/recover", "/here/target/debug/server"));
+    folder.write("src/my main.rs", "");
+    folder.write("target/debug/server", "");
+    let root = folder.root().display();
+    folder.write("target/debug/server.d", &format!("{root}/target/debug/server: /gone.rs {root}/src/my\\ main.rs\n"));
+    folder.write_plan(SERVER, "");
+    crate::differences::set_day(&folder, "target/debug/server", 2);
+    for (source_day, status) in [(1, 0), (3, 2)] {
+        crate::differences::set_day(&folder, "src/my main.rs", source_day);
+        let found =
+            expect(folder.run(&["replay", "plan.toml", "--system", "system.toml", "--seeds", "1"]), status, &[]);
+        assert_eq!(found.has(Prints("src/my main.rs")), status == 2, "{found}");
+    }
+    folder.write_plan(&fs::read_to_string(folder.path("system.toml")).unwrap(), KILL);
+    let recorded = "[recorded]\nclass = 'crash'\ncheck = 'a'\nfingerprint = 'a'\nstep = 1\ntrace = '0000000000000000'\nbuild = ''\n";
+    folder.write("kept.toml", &(fs::read_to_string(folder.path("plan.toml")).unwrap() + recorded));
+    expect(folder.run(&["replay", "kept.toml"]), 2, &[Prints("src/my main.rs")]);
 }
 
 #[test]

@@ -114,6 +114,7 @@ fn the_disks_of_a_failure_travel_as_a_file() {
     folder.run(&["replay", plan, "--record", "target/calls.trace"]);
     assert_eq!([path, "target/calls.trace", plan].map(mode), [0o600, 0o600, 0o644]);
     expect(folder.run(&["open", path, "--only-files", "--out", "target/disk"]), 0, &[]);
+    assert_eq!(mode("target/disk"), 0o700);
     assert_eq!(fs::read_to_string(folder.path("target/disk/data")).expect("a file"), "kept\n");
     assert_eq!(fs::read_dir(folder.path("target/tmp")).expect("a directory").count(), 0);
 }

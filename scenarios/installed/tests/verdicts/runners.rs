@@ -191,7 +191,7 @@ fn cargo_and_nextest_report_their_cases_and_doctests_run_once() {
     let folder = check("cargo --offline test -- --nocapture", &files, faults, "a saves", "a::saves");
     let test = || reenact(&folder, &["test", "--json", "--seed", "1", "--", "cargo", "test"]);
     folder.write("src/lib.rs", &source.replace("FAULT", ""));
-    expect(test(), 0, &[Says(wording::DOCTEST_NOT_SIMULATED)]);
+    expect(test(), 0, &[Says(wording::DOCTEST_NOT_SIMULATED), Says(wording::PASSES_WITHOUT_DOCTESTS)]);
     folder.write("src/lib.rs", &source.replace("FAULT", "").replace("true", r#"false, "is {}", env!("SHOP_TOKEN")"#));
     expect(test(), 1, &[Is("/test_cases/0/name", "doctests")]);
     let (_, text) =

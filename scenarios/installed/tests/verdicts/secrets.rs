@@ -11,7 +11,10 @@ use crate::{
     folder::Folder,
     image,
     lost_status::write_script,
-    outcome::{Sign::CauseEnds, expect},
+    outcome::{
+        Sign::{Cause, CauseEnds, Fingerprint},
+        expect,
+    },
 };
 
 /// Returns the files below a directory that contain a text.
@@ -83,26 +86,69 @@ fn reports_logs_and_corpora_are_masked() {
 }
 
 #[test]
+fn a_large_secret_file_and_a_token_that_starts_like_a_path_are_masked() {
+    let prints =
+        "{ read a; read b; } </run/secrets/s; echo uses $$a $$b $${TOKEN%????} $$TLS_KEY; echo bad news; sleep 1d";
+    let folder = project_with_password(&format!("[sh, -c, '{prints}']"));
+    let compose = fs::read_to_string(folder.path("compose.yaml")).unwrap();
+    folder.write("compose.yaml", &compose.replace("[TOKEN]", "[TOKEN, TLS_KEY]"));
+    folder.write(".env", "TOKEN=/QmFzZVNpeHRy/RmxxcgAB\nTLS_KEY=/k.p\n");
+    let filler: String = (0..4000).map(|number| format!("certificate-{number}\n")).collect();
+    folder.write("secret", &format!("a-long-private-key\nsesame\n{filler}"));
+    expect(folder.line("run compose.yaml --seed 1 --out target/out"), 1, &[]);
+    let (_, log) = folder.run(&["replay", "target/out/faults-1.toml", "--log", "info"]);
+    assert!(log.contains("uses * * * /k.p"), "{log}");
+}
+
+#[test]
+fn a_fingerprint_has_no_piece_of_a_password() {
+    for (server, check, status, rule) in [
+        ("echo bad $$TOKEN here; sleep 1d", "true", 1, "no-alarms/"),
+        ("sleep 15; echo error $$TOKEN here; exit 1", "true", 1, "programs-go-on/"),
+        ("sleep 1d", "echo error $$TOKEN here; exit 99", 3, "invariant-works: "),
+        (
+            "sleep 1d",
+            "IFS=. read up rest </proc/uptime; test $$up -lt 15 || { echo error $$TOKEN here; exit 99; }",
+            1,
+            "invariants/",
+        ),
+    ] {
+        let folder = project_with_password(&format!("[sh, -c, '{server}']"));
+        folder.write(".env", "TOKEN='plu\"gh `xyzzy'\n");
+        let invariant = format!("{{invariant: {{own: {{command: '{check}', local: true}}}}, run:");
+        let compose = fs::read_to_string(folder.path("compose.yaml")).unwrap();
+        folder.write(
+            "compose.yaml",
+            &compose.replace("{run:", &invariant).replace("1s, faults: [kill]", "20s, faults: []"),
+        );
+        expect(folder.line("run compose.yaml --seed 1"), status, &[Fingerprint(rule), Cause(" * here")]);
+    }
+}
+
+#[test]
 fn a_plan_is_the_same_for_every_password_of_one_length() {
     let folder = project_with_password(PRINTS_PASSWORD);
     let saved = |out: &str| {
         expect(folder.line(&format!("run compose.yaml --seed 1 --out target/{out}")), 1, &[]);
         fs::read_to_string(folder.path(&format!("target/{out}/faults-1.toml"))).unwrap()
     };
+    let compose = fs::read_to_string(folder.path("compose.yaml")).unwrap();
+    folder.write("compose.yaml", &compose.replace("[TOKEN]", "[TOKEN, CODE]"));
+    folder.write(".env", "TOKEN=battery-staple\nCODE=4711\n");
     let first = saved("first");
-    folder.write(".env", "TOKEN=correct-horses\n");
+    folder.write(".env", "TOKEN=correct-horses\nCODE=4712\n");
     folder.write("secret", "shut barley\n");
     assert_eq!(saved("second"), first);
 }
 
 #[test]
-fn a_secret_that_its_name_cannot_replace_is_refused() {
+fn a_value_that_its_name_cannot_replace_is_refused() {
     for (entrypoint, status) in
-        [("sh ${FLAGS} serve ${TOKEN}", 2), ("sh ${FLAGS} serve", 0), ("sh -e -u serve ${TOKEN}", 0)]
+        [("sh ${FLAGS} serve ${TOKEN}", 2), ("sh ${FLAGS} serve", 2), ("sh -e -u serve ${TOKEN}", 0)]
     {
         let (found, text) = project_with_password(entrypoint).run(&["plan", "compose.yaml", "--seed", "1"]);
         assert!(found == status && !text.contains("battery"), "{entrypoint}: {text}");
-        assert_eq!(text.contains("the secret `TOKEN`"), status == 2, "{text}");
+        assert_eq!(text.contains("compose.yaml:4:5:"), status == 2, "{text}");
     }
 }
 

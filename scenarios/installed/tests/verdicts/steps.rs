@@ -151,3 +151,39 @@ fn a_stuck_procedure_ends_the_faults_early_unless_a_fault_explains_it() {
     );
     folder.expect(&system("timeout 0.2 /here/keeper get db a"), &steps, 0, Is("/plans/0/runs/0/idle_steps", "[]"));
 }
+
+#[test]
+fn a_hand_written_check_reads_every_machine_and_must_compare_something() {
+    let replay = |system: &str| {
+        let folder = Folder::new("");
+        folder.write_plan(system, "{ at = '1s', do = 'check' }");
+        let plan = std::fs::read_to_string(folder.path("plan.toml")).unwrap();
+        folder.write("plan.toml", &plan.replace("'faults'", "'hand-written'"));
+        folder.line("replay plan.toml")
+    };
+    // The machine `wrong` returns an invented value, but only to the step, which reads from `operator`.
+    let system = |wrong: &str| {
+        format!(
+            "{SERVER}[node.copy]\ncount = 2\nready = 'true'\ncommand = 'exec sleep 1d'\n[client]\nkeys = 2\n\
+             linearizable = false\nwrite = '/here/keeper set db $KEY $VALUE'\n\
+             read = 'if [ $NODE = {wrong} ] && [ $(hostname) = operator ]; then echo junk; else /here/keeper get db $KEY; fi'\n\
+             [run]\ntime = '3s'\nrecovery = '2s'\n"
+        )
+    };
+    for (wrong, status) in [("db", 1), ("copy-1", 1), ("copy-2", 1), ("none", 0)] {
+        expect(replay(&system(wrong)), status, &[]);
+    }
+    expect(replay(&format!("{SERVER}[run]\ntime = '2s'\n")), 3, &[Idle(1)]);
+}
+
+#[test]
+fn heal_ends_the_stall_of_a_sync_that_is_waiting() {
+    // The server exits if a sync takes more than three seconds.
+    let server = "while sleep 0.1; do t=$(date +%s); echo >>f; sync f; [ $(($(date +%s) - t)) -le 3 ] || exit 1; done";
+    let system = format!("[node.db]\ncommand = '{server}'\nready = 'true'\n[run]\ntime = '8s'\n");
+    for (healed, status) in [("1s", 0), ("6s", 1)] {
+        let steps =
+            format!("{{ at = '0s', do = 'stall', node = 'db', for = '7s' }}, {{ at = '{healed}', do = 'heal' }}");
+        expect(Folder::new("").replay(&system, &steps), status, &[]);
+    }
+}

@@ -49,7 +49,11 @@ fn a_test_has_the_user_the_variables_and_the_files_of_its_shell_and_changes_none
          echo > var/log/a; echo >> large; rm file-1099; [ $(ls | grep -c file-) = 1099 ]"
     );
     let mut command = with_home(&folder, &home, &["test", "--json", "--seed", "1", "--", &line]);
-    expect(Folder::finish_json(&mut command), 0, &[PASSES, Says(wording::ONLY_EXIT_STATUS)]);
+    expect(
+        Folder::finish_json(&mut command),
+        0,
+        &[PASSES, Says(wording::ONLY_EXIT_STATUS), Says(wording::MAY_HAVE_SKIPPED)],
+    );
     assert_eq!(fs::read_to_string(home.path(".tool/library")).unwrap(), "old\n");
     assert!(folder.path("large").metadata().unwrap().len() == 33 << 20 && folder.path("file-1099").exists());
 }

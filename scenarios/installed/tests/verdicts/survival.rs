@@ -46,7 +46,8 @@ fn project(system: &str) -> Folder {
 fn interrupted(event: &str) -> String {
     format!(
         "{APPLY}, {{ after = 1, do = 'begin', operation = 'put a size=? weight=?' }}, \
-         {{ after = 2, on = {{ {event} }}, within = '1s', do = 'await' }}, {{ after = 3, do = 'kill', node = 'db' }}"
+         {{ after = 2, on = {{ {event} }}, within = '1s', do = 'await', optional = true }}, \
+         {{ after = 3, do = 'kill', node = 'db' }}"
     )
 }
 
@@ -92,7 +93,7 @@ fn only_text_on_the_standard_output_is_a_state() {
     for (more, status, sign) in [
         ("echo $(date +%N) >&2; echo $(date +%N) >/dev/stderr", 0, Checked("survives")),
         ("ls /none$(date +%N) 2>&1 || true", 1, Fingerprint("survives/")),
-        ("printf \"byte \\376\"", 0, Gap(&["no-text", "state"])),
+        ("printf \"byte \\376\"", 0, Checked("survives")),
     ] {
         let system = system("", "").replace("fields $NODE'", &format!("fields $NODE; {more}'"));
         Folder::new("").expect(&system, &steps, status, sign);

@@ -57,7 +57,7 @@ fn an_invariant_that_cannot_answer_during_a_fault_only_holds_the_command_back() 
          [run]\ntime = '9s'\nrecovery = '1s'\n"
     );
     let steps = format!("{{ at = '0.5s', do = 'kill', node = 'db', down = '8s' }}, {CALL}, {CALL_AGAIN}");
-    Folder::new("").expect(&system, &steps, 0, All(&[Idle(3), Fact("admin-ended", 1)]));
+    Folder::new("").expect(&system, &steps, 3, All(&[Idle(3), Fact("admin-ended", 1)]));
 }
 
 #[test]

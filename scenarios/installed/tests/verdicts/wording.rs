@@ -364,7 +364,7 @@ fn a_passing_run_prints_its_result_and_what_it_has_not_checked() {
         Folder::new("[node.db]\ncommand = 'exec sleep 1d'\n[run]\ntime = '1s'\nfaults = ['kill', 'disk-full']\n");
     let (status, text) = folder.run(&["--no-cache", "run", "system.toml", "--seeds", "1..3"]);
     let lines: Vec<&str> = text.lines().collect();
-    assert!(status == 0 && lines.len() == 5, "{text}");
+    assert!(status == 0 && lines.len() == 6, "{text}");
     assert!(lines[1].starts_with("3 runs: ") && lines[1].contains("`-v` shows"), "{text}");
     assert!(lines[2].starts_with("tried "), "{text}");
     assert_eq!(lines[3], "not checked: the data (the system file has no client)");
@@ -446,5 +446,19 @@ fn a_wrong_table_is_refused_with_its_place() {
         folder.write("system.toml", &format!("[node.db]\ncommand = 'x'\n{table}\n"));
         let (status, text) = folder.run(&["fuzz", "system.toml"]);
         assert!(status == 2 && text.contains(message) && text.contains("system.toml:"), "{table}: {text}");
+    }
+}
+
+#[test]
+fn a_pass_names_the_limits_that_apply_to_it() {
+    let manual = include_str!("../../../../docs/limits.md");
+    for (dump, is_limited) in [("", true), ("dump = '/here/keeper dump db'\n", false)] {
+        let client = "[client]\nwrite = '/here/keeper set db $KEY $VALUE'\nread = '/here/keeper get db $KEY'\n";
+        let run = "[run]\ntime = '1s'\nfaults = ['kill']\nwithout = ['aimed-faults']\n";
+        let folder = Folder::new(&format!("[node.db]\ncommand = '/here/keeper serve log'\n{client}{dump}{run}"));
+        let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
+        let line = text.lines().find_map(|line| line.strip_prefix("limits (docs/limits.md): ")).expect(&text);
+        assert!(status == 0 && line.contains("invented-keys") == is_limited, "{text}");
+        assert!(line.split(", ").all(|name| manual.contains(&format!("| `{name}` |"))), "{line}");
     }
 }

@@ -3,7 +3,10 @@
 
 use crate::{
     folder::Folder,
-    outcome::Sign::{Checked, Fingerprint, Gap, Quotes, Says},
+    outcome::{
+        Sign::{Checked, Fingerprint, Gap, Quotes, Says},
+        expect,
+    },
     promises::CLOCK,
     wording,
 };
@@ -172,4 +175,18 @@ fn a_run_with_only_keys_says_that_it_has_no_workload() {
     let keys = "[node.keys]\ncommand = '/here/keeper serve log'\n\
                 [client]\nwrite = './keeper set keys $KEY $VALUE'\nread = './keeper get keys $KEY'\n";
     Folder::with_knobs("only-keys = true").expect(&(system("set", "", None) + keys), CLOCK, 0, Gap(&["only-keys"]));
+}
+
+#[test]
+fn a_report_names_the_mistake_of_a_client_that_may_cause_it() {
+    let add = "./keeper increase $NODE $VALUE";
+    for (command, advice) in [
+        (format!("{add} || true"), wording::CLIENT_HIDES_ERROR),
+        (format!("{add} || {{ {add}; sleep 1; {add}; {add}; }}"), wording::CLIENT_RETRIES),
+    ] {
+        let folder = Folder::new("").explaining();
+        let system = system("counter", "", None).replace(add, &command);
+        folder.write_plan(&system, "{ at = '500ms', do = 'kill', node = 'db', down = '800ms' }");
+        expect(folder.run(&["replay", "plan.toml"]), 1, &[Says(advice)]);
+    }
 }

@@ -58,21 +58,18 @@ fn simulated_random_bytes_and_the_cache_of_python_are_as_recorded() {
 }
 
 #[test]
-fn a_plan_stores_no_hash_of_a_password_and_four_digits_for_a_token() {
-    for (secret, digits, status, hint) in
-        [("hunter2", 0, 0, "were not compared"), ("k2Jd8sLq0Zx7Vb4Nm1Rt6Yw3", 4, 5, "a secret with another value")]
-    {
-        let folder = Folder::new("");
-        folder.write("test.sh", "printenv DB_PASSWORD >/tmp/copy; false");
-        let run = |arguments: &[&str], value: &str| Folder::finish(folder.command(arguments).env("DB_PASSWORD", value));
-        expect(run(&["test", "--seed", "1", "--", "sh", "test.sh"], secret), 1, &[]);
-
-        let plan = std::fs::read_to_string(folder.path(PLAN)).expect("the plan was saved");
-        let (_, rest) = plan.split_once("[recorded.written]").expect("the plan has the table");
-        let table: String = rest.lines().skip(1).take_while(|line| !line.is_empty()).collect();
-        assert_eq!(table.len(), "all = ''".len() + digits, "{table}");
-
-        expect(run(&["replay", "--as-recorded", PLAN], secret), 0, &[]);
-        expect(run(&["replay", "--as-recorded", PLAN], &secret.replace('2', "3")), status, &[Prints(hint)]);
-    }
+fn a_plan_of_a_test_is_the_same_for_every_inherited_value_of_one_length() {
+    let folder = Folder::new("");
+    folder.write("test.sh", "echo $SHOP_CODE | cat - .env >/tmp/copy; false");
+    let run = |arguments: &[&str], value: &str| Folder::finish(folder.command(arguments).env("SHOP_CODE", value));
+    let saved = |value: &str| {
+        folder.write(".env", value);
+        // A plan records the times of the files that its test has seen.
+        crate::differences::set_day(&folder, ".env", 1);
+        let _ = std::fs::remove_dir_all(folder.path("target/reenact"));
+        expect(run(&["test", "--seed", "1", "--", "sh", "test.sh"], value), 1, &[]);
+        std::fs::read_to_string(folder.path(PLAN)).expect("the plan was saved")
+    };
+    assert_eq!(saved("hunter2"), saved("hunter3"));
+    expect(run(&["replay", "--as-recorded", PLAN], "hunter3"), 0, &[Prints("were not compared")]);
 }

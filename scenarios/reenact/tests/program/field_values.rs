@@ -63,7 +63,7 @@ fn a_step_of_installed_programs_can_wait_only_for_names_of_its_system() {
         replay(&plan(on), &[], 2);
     }
     let awaits = plan("fact = 'admin-ended', name = 'compakt'").replace("do = 'kill', node = 'db'", "do = 'await'");
-    assert!(replay(&awaits, &[], 0).starts_with("warning: plan.toml:"));
+    assert!(replay(&awaits, &[], 3).starts_with("warning: plan.toml:"));
 }
 
 /// The fields of the store's facts that hold free text.

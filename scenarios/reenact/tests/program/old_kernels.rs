@@ -40,7 +40,7 @@ fn a_migrated_plan_keeps_its_failure_rate() {
     let system = saved.split("'''").nth(1).expect("the plan has a system");
     write(files.path(), "fixed.toml", &system.replace("echo BROKEN", "echo fine"));
     let text = stdout(&reenact(files.path(), &["replay", PLAN, "--system", "fixed.toml"]), 0);
-    assert!(text.contains(REASON) && text.contains("0 of 23 seeds fail"), "{text}");
+    assert!(text.contains(REASON) && text.contains("0 of 211 seeds fail"), "{text}");
 }
 
 #[test]

@@ -76,6 +76,9 @@ fn events_keep_their_verdicts() {
     }
     let text = stdout(&reenact(files_of("18c80a2").path(), &["check", "events.jsonl"]), 0);
     assert!(text.starts_with("events.jsonl: 150 events; "), "{text}");
+    let skipped = text.lines().find(|line| line.starts_with("  not checked: ")).expect(&text);
+    assert!(skipped.contains("work-ends-in-time") && !skipped.contains("counters-never-fall"), "{text}");
+    assert!(text.contains("checked in part, without the plan: counters-never-fall"), "{text}");
 }
 
 #[test]
@@ -111,7 +114,8 @@ fn plans_and_states_of_installed_programs_stay_readable() {
     let (start, rest) = plan.split_once("command = ").expect("the plan has a program");
     let (_, end) = rest.split_once("[run]").expect("the plan has limits");
     write(folder.path(), "sleeps.toml", &format!("{start}command = 'sleep infinity'\n[run]{end}"));
-    assert!(run(&["replay", "sleeps.toml"], 0).starts_with("pass: sleeps.toml"));
+    // Without knobs, it counts as hand-written, and some of its steps find the machine down.
+    assert!(run(&["replay", "sleeps.toml"], 3).contains("step 2 (`power-loss`) did nothing"));
 }
 
 #[test]

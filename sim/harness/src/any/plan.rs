@@ -13,7 +13,7 @@ use crate::{
     outcome::Outcome,
     plan::{
         Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, file_times::FileTimes, files::UsedFiles,
-        measured::MeasuredTest, written::WrittenBytes,
+        measured::MeasuredTest, required::required_steps, written::WrittenBytes,
     },
     system::{KnownEntry, Planner, Setup as _, System},
     verdict::Verdict,
@@ -195,10 +195,18 @@ impl AnyPlan {
             }
         }
 
-        // Without a `[recorded.needs]` table, assume that a shrunk or hand-written plan needs all of its steps.
-        if needs.is_none() && self.is_shrunk_or_hand_written(text) {
-            let all_steps = (1..=self.body.steps.len()).collect();
-            needs = Some(self.build_needs(all_steps, &self.recorded_failure(), &Evidence::default()));
+        if needs.is_none() {
+            let steps = match &self.recorded {
+                None => required_steps(text)?,
+                // `shrink` starts its file with the class of the failure, and leaves only steps that this needs.
+                Some(recorded) if text.starts_with(&format!("# {}: ", recorded.class)) => {
+                    (1..=self.body.steps.len()).collect()
+                }
+                Some(_) => BTreeSet::new(),
+            };
+            if !steps.is_empty() {
+                needs = Some(self.build_needs(steps, &self.recorded_failure(), &Evidence::default()));
+            }
         }
         Ok(Self { needs: needs.map(Arc::new), ..self })
     }
@@ -239,17 +247,6 @@ impl AnyPlan {
     fn hashed_text(&self) -> String {
         // To remove a defect from a plan is to fix its bug, which is what the test is for.
         Self { recorded: None, defects: Vec::new(), test_defects: Vec::new(), ..self.clone() }.to_string()
-    }
-
-    /// Guesses from the plan's source text whether `shrink` or a person produced it, in which case every step is there
-    /// for a reason. In a random plan, by contrast, many steps do nothing.
-    fn is_shrunk_or_hand_written(&self, text: &str) -> bool {
-        match &self.recorded {
-            // `shrink` starts the file with a comment that names the class of the failure.
-            Some(recorded) => text.starts_with(&format!("# {}: ", recorded.class)),
-            // Random plans have a `knobs` table, so assume that a plan without one was written by hand.
-            None => !text.lines().any(|line| line.trim_start_matches([' ', '[']).starts_with("knobs")),
-        }
     }
 
     /// Returns the outcome that was saved with the plan. If there is none, returns a pass with an empty checker name

@@ -17,7 +17,7 @@ use crate::{
     },
     migrate::Renamed,
     outcome::Outcome,
-    plan::{Knobs, On, Place, Plan, PlanError, Remark, When, step::describe_step},
+    plan::{Knobs, Place, Plan, PlanError, Remark, When, step::describe_step},
     registry::{self, List},
     run::{LeftOut, RunOptions},
     scenario::{self, GenerateOptions},
@@ -62,10 +62,10 @@ pub(crate) trait TypedOperations: Sync {
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
     /// Describes each step of a plan as timelines do.
     fn step_descriptions(&self, plan: &AnyPlan) -> Vec<String>;
-    /// Returns the event that each step waits for, if any.
-    fn awaited_events(&self, plan: &AnyPlan) -> Vec<Option<On>>;
-    /// Returns the plan with this `nth` in the steps at `positions` that wait for an event.
-    fn with_awaited_count(&self, plan: &AnyPlan, positions: &[usize], nth: u64) -> AnyPlan;
+    /// Returns when each step takes effect.
+    fn schedule(&self, plan: &AnyPlan) -> Vec<When>;
+    /// Returns the plan with another [schedule](Self::schedule).
+    fn with_schedule(&self, plan: &AnyPlan, schedule: Vec<When>) -> AnyPlan;
     /// Returns the plan with these checkers disabled.
     fn without_checks(&self, plan: AnyPlan, names: &[String]) -> AnyPlan;
     /// Generates a plan with the scenario's own generator, rather than with the planner of a system file. Panics if the
@@ -131,6 +131,8 @@ pub(crate) struct CheckedFile {
     pub nodes: Vec<String>,
     pub events: u64,
     pub tallies: Vec<Tally>,
+    /// The checkers that skip some of their rules, because an event file has no plan.
+    pub partial: &'static [&'static str],
     pub violations: Vec<Violation>,
 }
 
@@ -242,17 +244,14 @@ impl<S: System> TypedOperations for PhantomData<S> {
         steps.iter().enumerate().map(|(position, step)| describe_step(position, &step.action)).collect()
     }
 
-    fn awaited_events(&self, plan: &AnyPlan) -> Vec<Option<On>> {
-        let steps = plan.typed::<S>().steps.into_iter();
-        steps.map(|step| if let When::On(on) = step.when { Some(on) } else { None }).collect()
+    fn schedule(&self, plan: &AnyPlan) -> Vec<When> {
+        plan.typed::<S>().steps.into_iter().map(|step| step.when).collect()
     }
 
-    fn with_awaited_count(&self, plan: &AnyPlan, positions: &[usize], nth: u64) -> AnyPlan {
+    fn with_schedule(&self, plan: &AnyPlan, schedule: Vec<When>) -> AnyPlan {
         let mut typed = plan.typed::<S>();
-        for position in positions {
-            if let When::On(on) = &mut typed.steps[*position].when {
-                on.nth = nth;
-            }
+        for (step, when) in typed.steps.iter_mut().zip(schedule) {
+            step.when = when;
         }
         plan.with_body_of(AnyPlan::new(plan.system, typed))
     }
@@ -362,7 +361,8 @@ impl<S: System> TypedOperations for PhantomData<S> {
         }
         checks.finish();
         let (tallies, violations) = (checks.tallies().to_vec(), checks.violations().to_vec());
-        Ok(Ok(CheckedFile { version, nodes, events, tallies, violations }))
+        let partial = <S::Context as crate::system::Context<S>>::PARTIAL_WITHOUT_PLAN;
+        Ok(Ok(CheckedFile { version, nodes, events, tallies, partial, violations }))
     }
 
     fn lists(&self) -> Vec<List> {

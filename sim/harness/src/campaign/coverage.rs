@@ -23,6 +23,7 @@ use crate::{
     evidence::{Evidence, Row},
     fact_shares,
     known::{self, KNOWN},
+    limits::{self, Limit},
     obligations::{self, Obligation},
     outcome::Outcome,
     questions::regression_plan::NEEDS_MET,
@@ -181,6 +182,18 @@ pub struct Totals {
 }
 
 impl Totals {
+    /// Returns the limits that apply to these runs.
+    pub(crate) fn limits(&self) -> BTreeSet<Limit> {
+        let mut limits = limits::recorded(&self.evidence);
+        if !self.known.is_empty() {
+            limits.insert(Limit::KnownFailures);
+        }
+        if self.count(Class::Unarmed) > 0 {
+            limits.insert(Limit::UnarmedRuns);
+        }
+        limits
+    }
+
     /// Adds the verdict and the counters of one run.
     pub fn add(&mut self, run: &RunRecord) {
         let stats = &run.stats;

@@ -9,7 +9,7 @@ use super::coverage::{
 };
 use crate::{
     any::AnySystem,
-    evidence::Row,
+    evidence::{Evidence, Row},
     exit, known,
     obligations::{self, Obligation},
     properties::Property,
@@ -31,6 +31,8 @@ pub struct Assessor<'a> {
     /// The steps, knobs, faults and other features that random plans never reached. `None` if these runs are only part
     /// of a search, so that other shards may still reach them.
     gaps: Option<&'a [Gap]>,
+    /// Whether the runs are a search of random plans without a focus, which must reach what the system file names.
+    is_search: bool,
     /// The number of failures from other sources than `totals`, such as saved plans that still fail.
     other_failures: u64,
     /// A message for each host file that changed after a run used it.
@@ -55,9 +57,18 @@ pub enum InconclusiveReason {
     NothingChecked,
     /// The system file declares something that no run can exercise.
     ImpossibleObligation(Obligation),
+    /// No run met this obligation, although the system file names it and enough runs could have.
+    NeverMet(Obligation),
+    /// The verdict depends on a guarantee that the system file does not state under `key`.
+    Unstated {
+        /// The dotted name of the key.
+        key: String,
+        /// Describes what the runs saw, and the meaning of both values.
+        question: String,
+    },
     /// A large campaign never reached this step, knob or fault.
     NeverReached(Gap),
-    /// This assertion in a tested program must hold at least once, but held in no run of a large campaign.
+    /// This assertion in a tested program must hold at least once, but held in no run of a large enough search.
     NeverHeld(Property),
     /// A host file changed after a run used it, so the runs tested different builds. The message names the file.
     FileChanged(String),
@@ -74,7 +85,15 @@ pub struct Assessment {
 impl<'a> Assessor<'a> {
     /// Starts the assessment of runs that stand alone: no other shards, no unreached features, and no other failures.
     pub fn new(system: &'a AnySystem, totals: &'a Totals) -> Self {
-        Self { system, totals, campaign_totals: totals, gaps: Some(&[]), other_failures: 0, changed_files: Vec::new() }
+        Self {
+            system,
+            totals,
+            campaign_totals: totals,
+            gaps: Some(&[]),
+            is_search: false,
+            other_failures: 0,
+            changed_files: Vec::new(),
+        }
     }
 
     /// Declares that the runs are one shard of a campaign, and gives the totals of all its shards.
@@ -86,6 +105,12 @@ impl<'a> Assessor<'a> {
     /// other shards may still reach them.
     pub fn with_gaps(self, gaps: Option<&'a [Gap]>) -> Self {
         Self { gaps, ..self }
+    }
+
+    /// Says whether the runs are random plans for a system file, without a focus. A saved plan need not reach
+    /// everything that the file names.
+    pub fn with_search(self, is_search: bool) -> Self {
+        Self { is_search, ..self }
     }
 
     /// Sets the number of failures that the totals may not include, such as saved plans that still fail. Any such
@@ -146,6 +171,8 @@ impl<'a> Assessor<'a> {
             reasons.push(InconclusiveReason::NothingChecked);
         }
 
+        reasons.extend(unstated_guarantees(self.system, &totals.evidence));
+
         let obligations = self.campaign_totals.obligations(self.system);
         reasons.extend(obligations::impossible(&obligations).cloned().map(InconclusiveReason::ImpossibleObligation));
         if let Some(gaps) = self.gaps
@@ -155,10 +182,27 @@ impl<'a> Assessor<'a> {
                 .extend(gaps.iter().filter(|gap| gap.is_unexpected()).cloned().map(InconclusiveReason::NeverReached));
             let idle_checkers = gaps::idle_checkers(self.system, self.campaign_totals);
             reasons.extend(idle_checkers.into_iter().map(InconclusiveReason::NeverReached));
-            reasons.extend(self.campaign_totals.missed_properties().into_iter().map(InconclusiveReason::NeverHeld));
+        }
+        if self.gaps.is_some() {
+            reasons.extend(self.missed_properties().into_iter().map(InconclusiveReason::NeverHeld));
+        }
+        if self.gaps.is_some() && self.is_search {
+            let overdue = obligations::overdue(&obligations, &self.campaign_totals.evidence);
+            reasons.extend(overdue.into_iter().cloned().map(InconclusiveReason::NeverMet));
         }
         reasons.extend(self.changed_files.iter().cloned().map(InconclusiveReason::FileChanged));
         reasons
+    }
+
+    /// Returns the assertions that enough runs have missed. `always` is an invariant, so a default run must reach it.
+    /// The others mark rare states.
+    fn missed_properties(&self) -> Vec<Property> {
+        let mut missed = self.campaign_totals.missed_properties();
+        missed.retain(|property| {
+            let is_invariant = self.is_search && property.kind == "always";
+            self.campaign_totals.runs >= if is_invariant { obligations::DEFAULT_RUNS } else { gaps::RUNS_MIN }
+        });
+        missed
     }
 
     /// Whether a saved plan given to `fuzz --plan` remains untested: it ran, but in no shard did a run of it prove
@@ -170,6 +214,19 @@ impl<'a> Assessor<'a> {
             _ => false,
         })
     }
+}
+
+/// Returns a reason for each question that the runs raised about the system's guarantees. One run is enough, because
+/// the answer could make it a violation.
+pub(crate) fn unstated_guarantees(system: &AnySystem, evidence: &Evidence) -> Vec<InconclusiveReason> {
+    let mut reasons = Vec::new();
+    for (row, runs) in evidence.rows() {
+        if let Row::Unstated(term) = row {
+            let question = format!("in {}, {}", counted(runs, "run"), system.describe_term(term));
+            reasons.push(InconclusiveReason::Unstated { key: term.name(0).to_owned(), question });
+        }
+    }
+    reasons
 }
 
 impl Assessment {
@@ -222,17 +279,25 @@ impl InconclusiveReason {
             Self::FailureMayBeHidden(_) => "hidden",
             Self::NothingChecked => "nothing-checked",
             Self::ImpossibleObligation(_) => "cannot-be-met",
+            Self::NeverMet(_) => "never-met",
+            Self::Unstated { .. } => "unstated",
             Self::NeverReached(_) => "never-reached",
             Self::NeverHeld(_) => "never-held",
             Self::FileChanged(_) => "another-build",
         }
     }
 
+    /// Whether a summary must print [`Self::line`], because neither its table nor its `not checked` lines explain the
+    /// status.
+    pub(crate) fn needs_own_line(&self) -> bool {
+        matches!(self, Self::NeverMet(_) | Self::Unstated { .. })
+    }
+
     /// Formats the reason as one line for the terminal, with a title and an explanation.
     pub fn line(&self) -> String {
         match self {
             Self::ImpossibleObligation(obligation) => obligation.line(),
-            _ => format!("{}: {}", self.title(), self.explanation()),
+            _ => format!("{}: {}", self.title(), inline(self.explanation())),
         }
     }
 
@@ -247,6 +312,8 @@ impl InconclusiveReason {
             Self::FailureMayBeHidden(runs) => format!("{} with a new excuse", counted(*runs, "run")),
             Self::NothingChecked => "nothing checked".to_owned(),
             Self::ImpossibleObligation(obligation) => obligation.title(),
+            Self::NeverMet(obligation) => format!("never tested: {}", obligation.subject),
+            Self::Unstated { key, .. } => format!("`{key}` is not set"),
             Self::NeverReached(gap) => format!("never reached: {} {}", gap.target.as_str(), gap.name),
             Self::NeverHeld(property) => format!("never held: {} {}", property.kind, property.name),
             Self::FileChanged(change) => format!("another build: {change}"),
@@ -255,7 +322,7 @@ impl InconclusiveReason {
     }
 
     /// Returns the text after the title, which tells the user why the runs are inconclusive or what to do about it.
-    pub(crate) fn explanation(&self) -> &'static str {
+    pub(crate) fn explanation(&self) -> &str {
         match self {
             Self::NoVerdict(_) => "they prove nothing",
             Self::Unarmed(_) => "too many runs did not reach their trigger, so they prove nothing",
@@ -266,6 +333,8 @@ impl InconclusiveReason {
             }
             Self::NothingChecked => "no checker had anything to check",
             Self::ImpossibleObligation(_) => "correct the system file",
+            Self::NeverMet(_) => "the system file names it; correct or remove it, or run more seeds",
+            Self::Unstated { question, .. } => question,
             Self::NeverReached(_) => "no run of this campaign reached it, and no reason is known",
             Self::NeverHeld(_) => "no run of this campaign reached it, so the workload or the assertion is wrong",
             Self::FileChanged(_) => "the earlier runs say nothing about the present files; add --new-build",
@@ -340,6 +409,17 @@ mod tests {
             Assessor::new(AnySystem::of::<Counter>(), &totals(&[("pass", runs)])).with_gaps(gaps).assess().status
         };
         assert_eq!([status(200, Some(&unreached)), status(199, Some(&unreached)), status(200, None)], [3, 0, 0]);
+    }
+
+    #[test]
+    fn a_default_search_must_reach_an_always_assertion() {
+        let status = |kind, runs, is_search| {
+            let mut totals = totals(&[("pass", runs)]);
+            totals.evidence.extend(Property::new(kind, "it holds", true).rows());
+            Assessor::new(AnySystem::of::<Counter>(), &totals).with_search(is_search).assess().status
+        };
+        assert_eq!([status("always", 20, true), status("always", 19, true), status("always", 20, false)], [3, 0, 0]);
+        assert_eq!([status("sometimes", 20, true), status("sometimes", 200, true)], [0, 3]);
     }
 
     #[test]

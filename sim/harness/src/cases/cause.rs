@@ -75,9 +75,9 @@ impl Cause {
             Self::DirectoryOrder => "failures that depend on the order of a directory's entries",
             Self::Port => "failures that depend on which free port the kernel picks",
             Self::Inconclusive => "flaky failures for which the experiments were inconclusive",
-            Self::Timing => "timing assumptions that a busy host can break",
+            Self::Timing => "probably timing assumptions that a busy host can break",
             Self::OnlyBaseline => "failures outside the simulation that no seed reproduces",
-            Self::OnlySimulated => "differences between the simulation and Linux, which docs/kernel.md lists",
+            Self::OnlySimulated => "probably differences between the simulation and Linux, which docs/kernel.md lists",
             Self::Isolation => "failures caused by the isolation from this host",
         }
     }

@@ -29,6 +29,7 @@ use crate::{
     evidence::Row,
     exit,
     experiment::{Answer, Experiment, Rerun},
+    limits::{self, Limit},
     plan::{Nanos, Recorded},
     pool::{FinishedJob, Pool, interrupt},
     questions::{
@@ -36,8 +37,8 @@ use crate::{
         fix_confidence::Sightings,
         regression_plan::{RETRY_SEEDS, RegressionPlan, may_hide_failure},
         regression_test::{
-            MISS_CHANCE, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup, run_seeds,
-            trial::{self, FIX_SEEDS, Goal, Trial},
+            EXACT_TIME_PROBLEM, RegressionTest, SEEDS_GRANTED, WEAK_TEST_REMEDY, fails_in_setup, run_seeds,
+            trial::{self, Trial},
         },
     },
     text::{counted, inline},
@@ -171,6 +172,10 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
         output::print(&(results.uncounted_lines() + &results.conclusion_text(conclusion) + &results.caveats));
         if is_interrupted {
             output::print("interrupted\n");
+        } else if conclusion == Conclusion::Fixed {
+            let mut limits = results.totals.limits();
+            limits.insert(Limit::WeakenedChecks);
+            output::print(&limits::line(&limits));
         }
     }
     Ok(status)
@@ -192,19 +197,15 @@ fn run_test(
     pool: Pool,
     runs: Option<usize>,
 ) -> std::io::Result<ConfirmResults> {
-    let mut passes_min = 0;
     let mut results = ConfirmResults::new(test.regression.clone());
     results.has_flaky_setup = test.has_flaky_setup();
     results.has_baseline = !matches!(baseline, Baseline::Missing);
     match baseline {
-        Baseline::Recorded(rate) => {
-            results.sightings = rate;
-            passes_min = rate.passes_needed(MISS_CHANCE);
-        }
+        Baseline::Recorded(rate) => results.sightings = rate,
         Baseline::Build(old) => {
             let plan = AnyPlan { measured: test.measured.clone(), ..old.plan.clone() }.regression_test();
             let old_test = RegressionPlan { plan, ..test.regression.clone() };
-            let seeds: Vec<u64> = test.fresh_seeds().take(runs.unwrap_or(FIX_SEEDS as usize)).collect();
+            let seeds: Vec<u64> = test.fresh_seeds().take(runs.unwrap_or(SEEDS_GRANTED as usize)).collect();
             run_seeds(
                 &mut Experiment::new(&old.limited_pool()),
                 &old_test,
@@ -217,8 +218,8 @@ fn run_test(
     }
 
     test.regression.clone_from(&results.regression);
-    let goal = Goal::Fix { rate: results.sightings, passes_min, seeds: runs.map(|runs| runs as u64) };
-    let mut trials = [Trial::new(test, goal)];
+    results.needs_exact_time = test.needs_exact_time();
+    let mut trials = [Trial::for_fix(test, results.sightings, runs.map(|runs| runs as u64))];
     trial::run_all(&mut Experiment::for_report(&pool), &mut trials, "on the new build", &mut |_, trial, done| {
         results.regression.clone_from(&trial.test.regression);
         results.add_new_run(done);
@@ -227,8 +228,8 @@ fn run_test(
     results.sightings.passes = trial.passes();
     results.is_ruled_out = trial.conclusion() == trial::Conclusion::RuledOut;
     results.caveats += &trial.aim_lines();
-    if trial.has_enough_passes() && trial.conclusion() == trial::Conclusion::ProvesNothing && !trial.may_hide_failure()
-    {
+    let is_undecided = trial.conclusion() == trial::Conclusion::ProvesNothing;
+    if trial.has_enough_passes() && is_undecided && !trial.may_hide_failure() && !results.needs_exact_time {
         results.caveats += "the runs at other events did not finish; raise --budget or --run-timeout\n";
     }
     Ok(results)
@@ -255,6 +256,8 @@ enum Conclusion {
     NoOldBuild,
     /// The old build did not reproduce the failure with any other seed.
     OldBuildPasses,
+    /// The failure needs a step at an exact time.
+    ExactTime,
     /// The old build failed too rarely, or the new one ran too few seeds, to rule out luck.
     TooFewSeeds,
 }
@@ -291,6 +294,8 @@ struct ConfirmResults {
     has_flaky_setup: bool,
     /// Whether the passes of the new build rule out luck.
     is_ruled_out: bool,
+    /// See [`RegressionTest::needs_exact_time`].
+    needs_exact_time: bool,
 }
 
 /// The runs of one build that count neither as a pass nor as a failure, for example because they reached no verdict.
@@ -312,6 +317,7 @@ impl ConfirmResults {
             has_baseline: false,
             has_flaky_setup: false,
             is_ruled_out: false,
+            needs_exact_time: false,
         }
     }
 
@@ -407,6 +413,7 @@ impl ConfirmResults {
             None if self.assess_new_build().status != exit::PASSED => Conclusion::PassesProveNothing,
             None if !self.has_baseline => Conclusion::NoOldBuild,
             None if self.sightings.failures == 0 => Conclusion::OldBuildPasses,
+            None if self.needs_exact_time => Conclusion::ExactTime,
             None if !self.is_ruled_out => Conclusion::TooFewSeeds,
             None => Conclusion::Fixed,
         }
@@ -436,6 +443,7 @@ impl ConfirmResults {
                  --old"
             ),
             Conclusion::OldBuildPasses => format!("{counts}, so the passes say nothing; {remedy}"),
+            Conclusion::ExactTime => format!("{counts}, but {EXACT_TIME_PROBLEM}"),
             Conclusion::TooFewSeeds => format!("{counts}; {}; {remedy}", sightings.luck_in_words()),
             // If every seed failed, they may all repeat one experiment.
             Conclusion::Fixed if sightings.failures == sightings.seeds => {

@@ -1,7 +1,7 @@
 //! The `plan` command: prints the plan that a seed generates, without running it.
 
 use crate::{
-    any::Systems,
+    any::{AnyPlan, Systems},
     cli::{
         focus::Focus,
         input, output,
@@ -9,6 +9,7 @@ use crate::{
     },
     error::Refused,
     exit,
+    plan::required::with_optional_steps,
     scenario::GenerateOptions,
 };
 
@@ -52,12 +53,16 @@ pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
             let problem = "no recording run has a new failure; use --seed for the plan of a seed";
             return Err(Refused(problem.to_owned()).into());
         };
-        output::print(&plan.to_string());
+        print(&plan);
         return Ok(exit::PASSED);
     };
 
     let options = GenerateOptions { defects: input::validate_defects(tested.system, &args.defect)? };
     let scenario = scenarios.first().copied().unwrap_or(tested.system.swarm());
-    output::print(&tested.plan(scenario, seed, &options)?.to_string());
+    print(&tested.plan(scenario, seed, &options)?);
     Ok(exit::PASSED)
+}
+
+fn print(plan: &AnyPlan) {
+    output::print(&with_optional_steps(&plan.to_string(), plan.body.steps.len()));
 }

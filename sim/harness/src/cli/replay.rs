@@ -53,7 +53,7 @@ use crate::{
 /// The text below the options in `replay --help`, which lists the exit statuses of each mode.
 const AFTER_HELP: &str = "\
 Exit status:
-  0    no run failed, and each plan passed under the conditions of its recorded failure
+  0    no run failed, and each plan passed with its required steps, or under the conditions of its recorded failure
   1    a run failed: a checker reported a violation that is not known
   2    usage error, or a plan that cannot be read
   3    no run failed, but the runs of some plan prove nothing
@@ -86,7 +86,7 @@ pub struct Args {
     /// Plans to run, or directories of plans
     #[arg(required = true, value_name = "FILE.toml")]
     files: Vec<PathBuf>,
-    /// Requires each step of a hand-written plan to take effect, and does not compare runs with the recorded outcomes
+    /// Uses the current images, and does not compare runs with the recorded outcomes
     #[arg(long)]
     present: bool,
     /// Runs each plan once with its saved images, and exits with 0 only if the outcome is the recorded one
@@ -206,7 +206,7 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
         Some(seeds) => {
             for regression in &mut regressions {
                 regression.plan.seed = seeds.first;
-                if !args.present {
+                if !args.present && regression.has_recorded_failure() {
                     // The user wants to see this one run, and is not testing whether the recorded failure is fixed.
                     regression.failure = None;
                 }
@@ -289,7 +289,7 @@ fn run_seeds(
             args.pool.confirming_pool(system).with_directory_listing(&regression.plan),
             args.json,
         );
-        let include_own_seed = args.present || regression.failure.is_some();
+        let include_own_seed = args.present || regression.has_recorded_failure();
         runs.run_seeds(seeds, include_own_seed, args.fail_fast)?;
         runs.retry_missed_steps()?;
 
@@ -376,13 +376,14 @@ fn run_once(
             SeedRuns::new(regression, args.pool.confirming_pool(system).with_directory_listing(plan), args.json);
         done.number = plan.seed;
         runs.add(done);
-        if plan.recorded.is_none() && !args.is_for_one_run() {
-            let has_retried = runs.retry_missed_steps()?;
-            if has_retried && !args.json {
-                // `report_run` already printed the inconclusive run.
-                let show_inconclusive = false;
-                runs.report(show_inconclusive)?;
-            }
+        let may_retry = plan.recorded.is_none() && !args.is_for_one_run() && args.seeds.is_none();
+        let has_retried = may_retry && runs.retry_missed_steps()?;
+        if has_retried && !args.json {
+            // `report_run` already printed the inconclusive run.
+            let show_inconclusive = false;
+            runs.report(show_inconclusive)?;
+        } else if !args.json {
+            output::print(&runs.limits_line());
         }
 
         let mut assessment = runs.assess();

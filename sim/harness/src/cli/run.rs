@@ -64,11 +64,12 @@ const FIRST_JOB_CANDIDATES: u64 = 200;
 /// The text below the options in `run --help`, which lists the exit statuses.
 const AFTER_HELP: &str = "\
 Exit status:
-  0    every run passed, or ended in a known failure
+  0    the runs passed, apart from known failures and a few that were unarmed
   1    a run failed: a checker reported a violation that is not known
   2    usage error, or a failure that cannot be saved
-  3    no run failed, but some prove nothing: they were unarmed or silent, or have no verdict; none passed;
-       or something that the system file declares cannot be checked
+  3    no run failed, but they prove nothing: too many were unarmed, some are silent or have no verdict, or none passed;
+       or something that the system file declares cannot be checked, or never ran; or the verdict depends on a key
+       that it does not set
   4    nothing ran
   130  interrupted; the failures so far are saved";
 
@@ -235,7 +236,9 @@ fn summarize(jobs: &Jobs<'_>, first: u64, results: Results) -> Summary {
     // The summary needs only the system file. Every plan contains it, including that of a failed recording run.
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
     let pool = jobs.args.pool.pool(setup.system);
-    let results = Results { has_disabled_checks: !jobs.args.without_check.is_empty(), ..results };
+    let is_search =
+        matches!(jobs.kind, RunKind::System) && setup.system.needs_system_file && jobs.tested.focus().is_empty();
+    let results = Results { has_disabled_checks: !jobs.args.without_check.is_empty(), is_search, ..results };
     Summary::new(&setup, results, jobs.kind, &pool, &jobs.args.out)
 }
 

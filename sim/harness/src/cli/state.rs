@@ -1,7 +1,8 @@
 //! Restores the disks of a failed run from its `.state` file, for systems that have an `open` command.
 
 use std::{
-    fs,
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
 };
 
@@ -26,7 +27,8 @@ pub fn lay_out(disk: Image, directory: &Path) -> Result<PathBuf, Refused> {
 }
 
 /// Writes the files of a simulated disk into a directory that must not exist yet. Returns the directory's absolute
-/// path, and the disk model with the inode numbers of the new files.
+/// path, and the disk model with the inode numbers of the new files. Only its owner can enter the directory, because
+/// the files may contain secrets.
 pub fn lay_out_disk(disk: Image, directory: &Path) -> Result<(PathBuf, Disk), Refused> {
     let name = directory.display();
     if directory.exists() {
@@ -34,8 +36,8 @@ pub fn lay_out_disk(disk: Image, directory: &Path) -> Result<(PathBuf, Disk), Re
     }
 
     let unwritable = |error| Refused(format!("cannot write to {name}: {error}"));
-    fs::create_dir_all(directory).map_err(unwritable)?;
-    let disk = Disk::from(disk).lay_out(directory).map_err(unwritable)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(unwritable)?;
+    let disk = Disk::from(disk).into_private().lay_out(directory).map_err(unwritable)?;
     let absolute = fs::canonicalize(directory).map_err(unwritable)?;
     Ok((absolute, disk))
 }

@@ -144,6 +144,10 @@ pub(super) struct TestConclusion {
     pub fails_in_baseline: bool,
     /// Whether a test case failed in some, but not all, of the simulated baseline runs that precede the seeds.
     pub fails_before_seeds: bool,
+    /// Whether the runner reported its cases. Otherwise a skipped case looks like a pass.
+    pub has_cases: bool,
+    /// Whether the test has doctests, which never run in the simulation.
+    pub has_doctests: bool,
 }
 
 impl TestConclusion {
@@ -196,6 +200,12 @@ impl TestConclusion {
             }
             None if count == 0 && *unchecked_cases > 0 => {
                 format!("no verdict for {}; the rest passes with {passed}", counted(*unchecked_cases, "case"))
+            }
+            None if count == 0 && !self.has_cases => {
+                format!("the test passes with {passed}, but Reenact cannot tell whether it skipped cases")
+            }
+            None if count == 0 && self.has_doctests => {
+                format!("the test passes with {passed}, but its doctests were not simulated")
             }
             None if count == 0 => format!("the test passes with {passed}"),
             None => {

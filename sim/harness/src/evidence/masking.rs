@@ -7,6 +7,7 @@ use crate::{
     failure::SubjectKind,
     outcome::{Outcome, Story},
     report::RunHistory,
+    verdict::fingerprint,
 };
 
 impl Outcome {
@@ -42,10 +43,18 @@ impl Outcome {
             written.change_labels(change);
         }
 
+        // A fingerprint that comes from the message may have only pieces of a secret, so it is derived again.
+        let derived = fingerprint(&verdict.check, &verdict.detail);
         rewrite(&mut verdict.detail);
-        change_fingerprint(&mut verdict.fingerprint, &verdict.check, change);
+        let rewrite_fingerprint = |text: &mut String, check: &str| {
+            if *text == derived {
+                *text = fingerprint(check, &verdict.detail);
+            }
+            change_fingerprint(text, check, change);
+        };
+        rewrite_fingerprint(&mut verdict.fingerprint, &verdict.check);
         for failure in failures {
-            change_fingerprint(&mut failure.fingerprint, &failure.check, change);
+            rewrite_fingerprint(&mut failure.fingerprint, &failure.check);
             // The names of admin commands and invariants need no masking. They come from the system file, which the
             // plan contains anyway.
             if let Some(subject) = &mut failure.details.subject

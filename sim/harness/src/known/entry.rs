@@ -18,6 +18,9 @@ pub(super) const EXACT_PREFIX: &str = "==";
 /// the class follows.
 const CLASS_PREFIX: &str = "every failure of the class ";
 
+/// The cause with which an entry accepts a failure in any run, although other bugs have the same fingerprint.
+const ANY_CAUSE: &str = "any cause";
+
 /// In a corpus, this control character separates an entry from its note.
 const NOTE_SEPARATOR: char = '\u{1f}';
 
@@ -80,7 +83,10 @@ impl KnownEntry {
 
     /// Returns an entry that accepts exactly this fingerprint, but only in runs that include everything in `cause`,
     /// such as certain kinds of steps.
-    pub(crate) fn exact(fingerprint: &str, cause: Vec<String>) -> Self {
+    pub(crate) fn exact(fingerprint: &str, mut cause: Vec<String>) -> Self {
+        if cause.is_empty() {
+            cause.push(ANY_CAUSE.to_owned());
+        }
         let text = format_entry(fingerprint, &cause);
         let interpretation = Interpretation { pattern: Pattern::Exact(fingerprint.to_owned()), cause };
         let stored = format!("{EXACT_PREFIX}{text}");
@@ -121,7 +127,7 @@ impl KnownEntry {
     /// accepts the failure if control runs confirm all parts of one list.
     pub fn causes_to_confirm(&self, fingerprint: &str, ingredients: &[String]) -> Vec<Vec<String>> {
         let mut alternatives = Vec::new();
-        for interpretation in self.matching_interpretations(fingerprint) {
+        for interpretation in self.accepting_interpretations(fingerprint) {
             let (to_confirm, others): (Vec<String>, Vec<String>) =
                 interpretation.cause.iter().cloned().partition(|part| fault::needs_control(part));
             if others.iter().all(|wanted| has_ingredient(ingredients, wanted)) {
@@ -133,7 +139,7 @@ impl KnownEntry {
 
     /// Whether the entry's pattern matches a fingerprint, and its cause requires no fault that is aimed at an event.
     pub(super) fn matches_without_aimed_fault(&self, fingerprint: &str) -> bool {
-        self.matching_interpretations(fingerprint)
+        self.accepting_interpretations(fingerprint)
             .any(|interpretation| !interpretation.cause.iter().any(|part| fault::is_aimed(part)))
     }
 
@@ -143,8 +149,12 @@ impl KnownEntry {
         if let Matcher::Class(accepted_class) = self.matcher {
             return accepted_class == class;
         }
-        self.matching_interpretations(fingerprint)
-            .any(|interpretation| interpretation.cause.iter().all(|wanted| has_ingredient(ingredients, wanted)))
+        self.accepting_interpretations(fingerprint).any(|interpretation| interpretation.has_cause_in(ingredients))
+    }
+
+    /// Whether the entry describes a failure in a run with these ingredients, even if it is too broad to accept it.
+    pub fn resembles(&self, fingerprint: &str, ingredients: &[String]) -> bool {
+        self.matching_interpretations(fingerprint).any(|interpretation| interpretation.has_cause_in(ingredients))
     }
 
     /// Whether the entry's pattern matches a fingerprint, ignoring any `when` clause. An entry for a whole class has no
@@ -153,9 +163,9 @@ impl KnownEntry {
         self.matching_interpretations(fingerprint).next().is_some()
     }
 
-    /// Whether the entry matches a fingerprint without a `when` clause, and so accepts it in every run.
+    /// Whether the entry accepts a fingerprint in every run.
     pub(super) fn always_accepts(&self, fingerprint: &str) -> bool {
-        self.matching_interpretations(fingerprint).any(|interpretation| interpretation.cause.is_empty())
+        self.accepting_interpretations(fingerprint).any(|interpretation| interpretation.has_cause_in(&[]))
     }
 
     /// Whether the entry accepts a whole verdict class, as `--known liveness` does.
@@ -168,11 +178,29 @@ impl KnownEntry {
         self.interpretations().iter().any(|interpretation| !interpretation.cause.is_empty())
     }
 
-    /// If the entry gives only a part of the name of this failed test case, returns the entry with the whole name, as a
-    /// TOML string.
-    pub fn with_whole_name(&self, fingerprint: &str) -> Option<String> {
-        let partial = self.interpretations().iter().find(|reading| reading.pattern.names_part_of_case(fingerprint))?;
-        Some(quoted(&suggested_entry(fingerprint, &partial.cause)))
+    /// If the entry fails to accept a fingerprint only because it is too broad, returns a hint with the correction.
+    pub fn correction(&self, fingerprint: &str) -> Option<String> {
+        if let Some(partial) = self.interpretations().iter().find(|it| it.pattern.names_part_of_word(fingerprint)) {
+            let entry = quoted(&suggested_entry(fingerprint, &partial.cause));
+            return Some(format!(
+                "An entry of `known` gives only a part of a name. If it means this one, write {entry}."
+            ));
+        }
+        let needs_cause =
+            self.matches_fingerprint(fingerprint) && self.accepting_interpretations(fingerprint).next().is_none();
+        needs_cause.then(|| {
+            format!(
+                "The `known` entry {} would hide other bugs too. Use the entry that `shrink` prints, or write {}.",
+                quoted(&self.text),
+                quoted(&format_entry(&self.text, &[ANY_CAUSE.to_owned()]))
+            )
+        })
+    }
+
+    /// Returns the matching interpretations that tell the failure from other bugs, by its details or by a cause.
+    fn accepting_interpretations(&self, fingerprint: &str) -> impl Iterator<Item = &Interpretation> {
+        self.matching_interpretations(fingerprint)
+            .filter(move |it| !it.cause.is_empty() || !it.pattern.matches_shared_part(fingerprint))
     }
 
     /// Returns each way of reading the entry in which its pattern matches a fingerprint.
@@ -186,6 +214,12 @@ impl KnownEntry {
             Matcher::Class(_) => &[],
             Matcher::Fingerprint(interpretations) => interpretations,
         }
+    }
+}
+
+impl Interpretation {
+    fn has_cause_in(&self, ingredients: &[String]) -> bool {
+        self.cause.iter().all(|wanted| has_ingredient(ingredients, wanted))
     }
 }
 
@@ -207,11 +241,12 @@ fn interpret(text: &str, to_pattern: impl Fn(&str) -> Pattern) -> Vec<Interpreta
 /// A bare step kind matches any target, so `kill` matches `kill of db`.
 fn has_ingredient(ingredients: &[String], wanted: &str) -> bool {
     let wanted = inline(wanted);
-    ingredients.iter().any(|ingredient| {
-        // A step kind is a single word. Other ingredients can contain " of " too, but have no step kind.
-        let step_kind = ingredient.split_once(" of ").map(|(kind, _)| kind).filter(|kind| !kind.contains(' '));
-        inline(ingredient) == wanted || step_kind.is_some_and(|kind| inline(kind) == wanted)
-    })
+    wanted == ANY_CAUSE
+        || ingredients.iter().any(|ingredient| {
+            // A step kind is a single word. Other ingredients can contain " of " too, but have no step kind.
+            let step_kind = ingredient.split_once(" of ").map(|(kind, _)| kind).filter(|kind| !kind.contains(' '));
+            inline(ingredient) == wanted || step_kind.is_some_and(|kind| inline(kind) == wanted)
+        })
 }
 
 impl PartialEq for KnownEntry {

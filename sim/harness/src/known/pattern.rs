@@ -1,7 +1,7 @@
 //! Matches a failure's fingerprint against the pattern of a `known` entry, which is the part before `when`.
 //!
-//! Most patterns match any substring. A pattern that names a test case must match the whole name, so that an entry for
-//! `test_save` does not hide a new bug in `test_save_all`.
+//! Most patterns match any sequence of whole words. A pattern that names a test case must match the whole name, so that
+//! an entry for `test_save` does not hide a new bug in `test_save_all`.
 
 use events::wildcard;
 
@@ -23,10 +23,14 @@ const WHOLE_TEST_PREFIXES: [&str; 3] = ["exit: ", "signal: ", "timeout: "];
 /// Starts the last clause of a fingerprint, which quotes an error's message. Plans up to release 0.6.0 record none.
 const MESSAGE_CLAUSE_START: &str = ": message \"";
 
+/// The start of the fingerprint for a server's exit or panic, and the headline that precedes the machine for an exit.
+const SERVER_CHECKER: &str = "programs-go-on/";
+const SERVER_ENDED: &str = "the program ended by itself: ";
+
 /// The part of a `known` entry that is compared with a failure's fingerprint.
 #[derive(Clone, Debug)]
 pub enum Pattern {
-    /// Matches any part of a fingerprint, but must not end inside the name of a test case. `*` stands for any text.
+    /// Matches any words of a fingerprint, but must not end inside the name of a test case. `*` stands for any text.
     Substring(String),
     /// Has the form `test-passes/RULE/CASE`, and matches the whole name of a test case. It also matches the cases
     /// nested under that name: the parameters and subtests of a test, or the tests in a file or class. `*` stands for
@@ -58,7 +62,8 @@ impl Pattern {
             _ if names_test_case(form) && !pattern.ends_with(PREFIX_ENDS) => {
                 matches_whole_name(&format!("*{pattern}"), form, &unrelated)
             }
-            _ => wildcard::find(pattern, form).is_some(),
+            _ if names_test_case(form) => wildcard::find(pattern, form).is_some(),
+            _ => wildcard::find(&delimit_words(pattern, true), &delimit_words(form, false)).is_some(),
         };
 
         // Users copy entries from the output, which escapes some characters.
@@ -68,13 +73,46 @@ impl Pattern {
         forms.iter().any(|form| matches(form) || is_former_group(form))
     }
 
-    /// Whether the pattern fails to match a failed test case only because it gives just a part of the name.
-    pub fn names_part_of_case(&self, fingerprint: &str) -> bool {
+    /// Whether the pattern fails to match only because it gives just a part of a word, or of a test case's name.
+    pub fn names_part_of_word(&self, fingerprint: &str) -> bool {
         let (Self::Substring(pattern) | Self::TestCase(pattern)) = self else { return false };
         let prefix = format!("{}/fails/", cases::TEST_CHECKER);
         let part = pattern.split_once("fails/").map_or(pattern.as_str(), |(_, name)| name);
-        fingerprint.strip_prefix(&prefix).is_some_and(|name| name.contains(part)) && !self.matches(fingerprint)
+        let has_part = fingerprint.strip_prefix(&prefix).is_some_and(|name| name.contains(part));
+        (has_part || wildcard::find(pattern, fingerprint).is_some()) && !self.matches(fingerprint)
     }
+
+    /// Whether the pattern matches the start of a fingerprint, which different bugs share: the checker and its rule,
+    /// and for an exit or a panic everything before the reason.
+    pub fn matches_shared_part(&self, fingerprint: &str) -> bool {
+        let first_word = fingerprint.split(' ').next().unwrap_or_default();
+        let rule_end = first_word.match_indices('/').nth(1).map_or(first_word.len(), |(slash, _)| slash + 1);
+        let site = &fingerprint[rule_end..];
+        let mut details = site;
+        if fingerprint.starts_with(SERVER_CHECKER) {
+            let after_headline = site.strip_prefix(SERVER_ENDED).unwrap_or(site);
+            let after_machine = after_headline.split_once(": ").map_or(after_headline, |(_, rest)| rest);
+            details = after_machine.strip_prefix("exit: ").unwrap_or(after_machine);
+        }
+        self.matches(&fingerprint[..fingerprint.len() - details.len()])
+    }
+}
+
+/// Puts a control character at both ends of each word, so that a search finds only whole words. In a pattern, a word
+/// next to a `*` may go on.
+fn delimit_words(text: &str, is_pattern: bool) -> String {
+    let is_word = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
+    let mut delimited = String::new();
+    let mut previous = None;
+    for next in text.chars().map(Some).chain([None]) {
+        let is_at_wildcard = is_pattern && [previous, next].contains(&Some('*'));
+        if is_word(previous) != is_word(next) && !is_at_wildcard {
+            delimited.push('\u{1}');
+        }
+        delimited.extend(next);
+        previous = next;
+    }
+    delimited
 }
 
 /// Splits a text into the part before its [`cases::NOT_PART_OF`] clauses, and the names in those clauses.

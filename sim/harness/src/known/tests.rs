@@ -43,7 +43,10 @@ fn entries_for_a_whole_fingerprint_or_a_class_match_nothing_else() {
     assert!(accepts(exact(&[]), Class::Liveness, "a/late: message \"no leader\""));
     assert!(accepts(KnownEntry::class(Class::Liveness), Class::Liveness, "a/late"));
     assert!(!accepts(KnownEntry::class(Class::Liveness), Class::Safety, "a/late"));
-    assert_eq!(unused_entries(&[exact(&[]), KnownEntry::class(Class::Crash)], &BTreeMap::new()), ["a/late"]);
+    assert_eq!(
+        unused_entries(&[exact(&[]), KnownEntry::class(Class::Crash)], &BTreeMap::new()),
+        ["a/late when any cause"]
+    );
 }
 
 #[test]
@@ -79,15 +82,14 @@ fn test_case_entry_matches_only_whole_names() {
     for entry in ["save", "fails/save", "old rules for short names: test-passes/fails/save"] {
         assert_eq!(["save", "save_all"].map(|name| accepts_case(KnownEntry::parse(entry), name)), [true, false]);
     }
-    assert!(accepts_case(KnownEntry::parse("test-passes/fails"), "save"));
+    assert!(accepts_case(KnownEntry::parse("test-passes/fails when any cause"), "save"));
 }
 
 #[test]
 fn an_entry_with_a_part_of_the_name_is_corrected() {
-    let corrected =
-        |entry| KnownEntry::parse(&case_fingerprint(entry)).with_whole_name(&case_fingerprint("cart.save_all"));
-    assert_eq!(corrected("save_all").as_deref(), Some("\"test-passes/fails/cart.save_all\""));
-    assert_eq!(corrected("cart.save when kill").as_deref(), Some("\"test-passes/fails/cart.save_all when kill\""));
+    let corrected = |entry| KnownEntry::parse(&case_fingerprint(entry)).correction(&case_fingerprint("cart.save_all"));
+    assert!(corrected("save_all").unwrap().contains("\"test-passes/fails/cart.save_all\""));
+    assert!(corrected("cart.save when kill").unwrap().contains("\"test-passes/fails/cart.save_all when kill\""));
     assert_eq!([corrected("load"), corrected("cart.save_all when kill")], [None, None]);
 }
 
@@ -99,18 +101,36 @@ fn advice_for_a_long_fingerprint_says_that_a_part_is_enough() {
 }
 
 #[test]
-fn entry_matches_any_substring_of_a_violations_fingerprint() {
+fn entry_matches_whole_words_of_a_violations_fingerprint() {
     let fingerprint = "programs-go-on/ended/db: bad\tfile\r";
     let accepts = |entry: &str, class| is_known(&[KnownEntry::parse(entry)], class, fingerprint, &[]);
-    for entry in ["ended/db", "programs*db*file", "*", "**", "*bad*", "file\\r"] {
+    for entry in ["ended/db: bad", "programs*db*file", "* when any cause", "*ba*", "file\\r"] {
         assert!(accepts(entry, Class::Crash), "{entry}");
         assert!(
             !accepts(entry, Class::Harness) && !accepts(entry, Class::Inconclusive) && !accepts(entry, Class::Unarmed)
         );
     }
-    for entry in ["", " ", "db*ended", "ended/dc", "file*file"] {
+    for entry in ["", " ", "db*ended", "ended/dc", "file*file", "b: bad", "db: ba"] {
         assert!(!accepts(entry, Class::Crash), "{entry}");
     }
+}
+
+#[test]
+fn entry_that_other_bugs_would_match_needs_a_cause() {
+    let exit = "programs-go-on/ended/the program ended by itself: db: exit: assertion failed: index";
+    for (entry, fingerprint) in [
+        ("lost-write", "acknowledged/lost-write"),
+        ("==acknowledged/lost-write", "acknowledged/lost-write"),
+        ("*", "a/b/c"),
+        ("ended by itself", exit),
+        ("db: exit", exit),
+        ("panicked/db", "programs-go-on/panicked/db: server.rs: index"),
+    ] {
+        let accepts = |entry: &str| is_known(&[KnownEntry::parse(entry)], Class::Crash, fingerprint, &[]);
+        assert!(!accepts(entry) && accepts(&format!("{entry} when any cause")), "{entry}");
+        assert!(KnownEntry::parse(entry).correction(fingerprint).is_some(), "{entry}");
+    }
+    assert!(always_accepts(&[KnownEntry::parse("db: exit: assertion failed: index")], exit));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, Read as _},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -28,6 +29,16 @@ const SECRET_BYTES_MAX: u64 = 64;
 /// The number of hex digits that are saved of the hash of a file that may hold a password.
 const SECRET_HASH_DIGITS: usize = 4;
 
+/// A larger file is neither a password nor a short list of credentials.
+const CREDENTIALS_BYTES_MAX: u64 = 4096;
+
+/// A file that has another extension, such as `token.py`, may be a program, whose changes must be noticed.
+const CREDENTIALS_EXTENSIONS: &str = "cfg cnf conf ini json key pass password pem secret token txt yaml yml";
+
+/// The words that mark a file as a secret if its name contains one, as in `db_password.txt`.
+const CREDENTIALS_WORDS: &str = "apikey credentials htpasswd key netrc pass passphrase passwd password \
+                                 passwords pgpass pw pwd secret secrets token";
+
 /// The key of the special `[recorded.files]` entry that holds a short hash of each file name in the system file's
 /// directory. Python lists that directory to resolve imports, so a file there can change a run that never opens it.
 const DIRECTORY_LISTING_KEY: &str = ".";
@@ -43,11 +54,14 @@ pub(crate) struct UsedFiles(BTreeMap<String, String>);
 pub(crate) type PathResolver<'a> = &'a dyn Fn(&str) -> PathBuf;
 
 impl UsedFiles {
-    /// Hashes the current contents of the named files. Files that cannot be read are skipped.
+    /// Hashes the current contents of the named files. It skips those that cannot be read or hold credentials.
     pub fn hash_files(names: Vec<String>, resolve: PathResolver<'_>) -> Self {
         let mut hashes = BTreeMap::new();
         for name in names {
             let path = resolve(&name);
+            if holds_credentials(&path) {
+                continue;
+            }
             let Ok(mut hash) = hash_contents(&path) else { continue };
 
             let may_be_secret = path.metadata().is_ok_and(|file| file.len() <= SECRET_BYTES_MAX) && path.is_file();
@@ -128,7 +142,7 @@ impl UsedFiles {
     pub fn changes_since(&self, occasion: &str, resolve: PathResolver<'_>) -> Vec<String> {
         let mut messages = Vec::new();
         for (name, recorded) in &self.0 {
-            if name == DIRECTORY_LISTING_KEY {
+            if name == DIRECTORY_LISTING_KEY || is_env_file(Path::new(name)) {
                 continue;
             }
             match hash_contents(&resolve(name)) {
@@ -176,7 +190,7 @@ fn hash_contents(path: &Path) -> io::Result<String> {
         (Some(directory), Some(stem)) if stem == "**" => feed_tree(&mut hasher, directory)?,
         (Some(directory), Some(stem)) if stem == "*" => {
             for file in sorted_entries(directory)? {
-                if file.extension() == path.extension() && file.is_file() {
+                if file.extension() == path.extension() && file.is_file() && !holds_credentials(&file) {
                     hasher.update(file.file_name().unwrap_or_default().as_encoded_bytes());
                     feed_file(&mut hasher, &file)?;
                 }
@@ -202,7 +216,7 @@ fn feed_tree(hasher: &mut Xxh3, directory: &Path) -> io::Result<()> {
             feed_tree(hasher, &path)?;
         } else if file_type.is_symlink() {
             hasher.update(fs::read_link(&path)?.as_os_str().as_encoded_bytes());
-        } else if file_type.is_file() {
+        } else if file_type.is_file() && !holds_credentials(&path) {
             feed_file(hasher, &path)?;
         }
         // A zero byte marks the end of each entry.
@@ -219,6 +233,9 @@ fn feed_file(hasher: &mut Xxh3, path: &Path) -> io::Result<()> {
     if !metadata.is_file() {
         return Err(io::Error::other("it is no file"));
     }
+    if is_env_file(path) {
+        return Ok(());
+    }
     let mut file = File::open(path)?.take(metadata.len());
 
     let mut buffer = vec![0; READ_BUFFER_BYTES];
@@ -231,9 +248,57 @@ fn feed_file(hasher: &mut Xxh3, path: &Path) -> io::Result<()> {
     }
 }
 
+/// Whether a file is named like `.env`, `.env.local` or `db.env`. The hash of its contents would let a reader of the
+/// plan test guesses of its values.
+fn is_env_file(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.ends_with(".env") || name.starts_with(".env.")
+}
+
+/// Whether a small file that is not a program is named like a secret, or is private. Any hash of it would let a reader
+/// of the plan test guesses.
+fn holds_credentials(path: &Path) -> bool {
+    let (Ok(file), Some(directory)) = (path.metadata(), path.parent()) else { return false };
+    let is_among = |list: &str, word: &str| list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word));
+    let is_data = file.is_file()
+        && file.len() <= CREDENTIALS_BYTES_MAX
+        && file.permissions().mode() & 0o111 == 0
+        && path.extension().is_none_or(|extension| is_among(CREDENTIALS_EXTENSIONS, &extension.to_string_lossy()));
+
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let has_word = name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| is_among(CREDENTIALS_WORDS, word));
+    let is_named = (has_word && path != Path::new("/etc/passwd")) || directory.ends_with("secrets");
+
+    // With a strict umask, every file is private, and so is its directory.
+    let is_shared = |metadata: fs::Metadata| metadata.permissions().mode() & 0o044 != 0;
+    is_data && (is_named || (!is_shared(file) && directory.metadata().is_ok_and(is_shared)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_hash_depends_on_credentials_but_programs_keep_theirs() {
+        let directory = tempfile::tempdir().expect("a temporary folder");
+        let resolve = |name: &str| directory.path().join(name);
+        let set_mode = |name, mode| fs::set_permissions(resolve(name), fs::Permissions::from_mode(mode)).unwrap();
+        set_mode("", 0o755);
+        for (name, mode, is_hashed) in [
+            ("db_password.txt", 0o644, false),
+            ("db.txt", 0o600, false),
+            ("settings.txt", 0o644, true),
+            ("token.py", 0o600, true),
+            ("rotate-key", 0o700, true),
+        ] {
+            let hashes = |contents| {
+                fs::write(resolve(name), contents).expect("the folder is writable");
+                set_mode(name, mode);
+                UsedFiles::hash_files([name, "*.txt", "**"].map(String::from).to_vec(), &resolve)
+            };
+            assert_eq!(hashes("sesame") != hashes("barley"), is_hashed, "{name}");
+        }
+    }
 
     #[test]
     fn changed_and_removed_files_are_reported() {

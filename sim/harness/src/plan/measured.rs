@@ -22,6 +22,8 @@ pub(crate) struct MeasuredTest {
     pub failed: BTreeSet<u64>,
     /// Whether some seed failed in its setup, before the first step.
     pub setup_fails: bool,
+    /// Whether the failure disappeared when the steps with a fixed time moved slightly.
+    pub needs_exact_time: bool,
     /// The steps that took effect in every failure, by their number within a round.
     pub needs: BTreeSet<usize>,
     /// The number of steps in a round, if the test repeats its steps.
@@ -55,11 +57,22 @@ impl MeasuredTest {
     pub(super) fn read(recorded: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(spot) = recorded.spot("test") else { return Ok(None) };
         let table = spot.fields("[recorded.test]")?;
-        table.only(&["seeds", "failed", "setup-fails", "needs", "round", "stronger", "accept-weak", "hash"])?;
+        table.only(&[
+            "seeds",
+            "failed",
+            "setup-fails",
+            "exact-time",
+            "needs",
+            "round",
+            "stronger",
+            "accept-weak",
+            "hash",
+        ])?;
         Ok(Some(Self {
             seeds: table.optional("seeds")?.unwrap_or_default(),
             failed: read_set(&table, "failed", |seed| u64::read(&seed))?,
             setup_fails: table.optional("setup-fails")?.unwrap_or_default(),
+            needs_exact_time: table.optional("exact-time")?.unwrap_or_default(),
             needs: read_set(&table, "needs", |step| u64::read(&step).map(|step| step as usize))?,
             round: table.optional::<u64>("round")?.filter(|steps| *steps > 0).map(|steps| steps as usize),
             stronger: table.optional("stronger")?,
@@ -76,6 +89,9 @@ impl MeasuredTest {
         out.push_str(&format!("accept-weak = {}\n", self.accepts_weak));
         if self.setup_fails {
             out.push_str("setup-fails = true\n");
+        }
+        if self.needs_exact_time {
+            out.push_str("exact-time = true\n");
         }
         if let Some(round) = self.round {
             out.push_str(&format!("round = {round}\n"));

@@ -70,7 +70,10 @@ pub enum FactValue {
 }
 
 /// The TOML keys that a plan step of any kind may have, in addition to the fields of its kind.
-const STEP_KEYS: &[&str] = &["at", "after", "wait", "on", "within", "do"];
+const STEP_KEYS: &[&str] = &["at", "after", "wait", "on", "within", "do", OPTIONAL_KEY];
+
+/// Marks a step of a plan file that need not take effect. It does not affect the run, so [`Step`] has no field for it.
+pub(super) const OPTIONAL_KEY: &str = "optional";
 
 /// The TOML keys that a step's `on` table may have, in addition to the fields of the event that it waits for.
 const ON_KEYS: &[&str] = &["fact", "node", "nth"];

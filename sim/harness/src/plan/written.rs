@@ -20,7 +20,7 @@ const TOTAL_KEY: &str = "all";
 /// Stands in for the label if the bytes differ, but no part shows where.
 const UNKNOWN_LABEL: &str = "a program";
 
-/// The number of hex digits that a plan saves of a shortened hash. The hash function is invertible, so a full hash can
+/// The number of hex digits that a plan saves of a part's hash. The hash function is invertible, so a full hash can
 /// reveal eight of the written bytes.
 const SAVED_DIGITS: usize = 4;
 
@@ -36,31 +36,20 @@ pub struct WrittenBytes {
     total: String,
     /// A hash for each label, such as `etcd on db-1 to /disk/wal`. If it comes from a plan, it is only a prefix.
     parts: BTreeMap<String, String>,
-    /// How much of these hashes a plan may store.
-    saved: SavedHashes,
-}
-
-/// How much a plan stores of the hashes of written bytes, which may depend on values that the plan withholds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SavedHashes {
-    /// The total, and a prefix of each part's hash.
-    All,
-    /// Only a prefix of the total. Prefixes of the parts would add up to enough bits to identify a value.
-    ShortTotal,
-    /// No hash, so a replay cannot compare the bytes.
-    Nothing,
+    /// Whether a plan may store these hashes.
+    may_be_saved: bool,
 }
 
 impl WrittenBytes {
     /// Stores the hash of all bytes, and the hashes of the labelled parts.
     pub fn new(total: u64, parts: BTreeMap<String, u64>) -> Self {
         let parts = parts.into_iter().map(|(label, hash)| (label, format!("{hash:016x}"))).collect();
-        Self { total: format!("{total:016x}"), parts, saved: SavedHashes::All }
+        Self { total: format!("{total:016x}"), parts, may_be_saved: true }
     }
 
-    /// Limits what a plan stores. Comparisons between two runs still use all hashes.
-    pub fn limit_saved(&mut self, saved: SavedHashes) {
-        self.saved = saved;
+    /// Makes plans omit the hashes, because they depend on a secret. Comparisons between two runs still use them.
+    pub fn keep_out_of_plans(&mut self) {
+        self.may_be_saved = false;
     }
 
     /// Whether these hashes come from a plan that left them out to protect a secret.
@@ -118,21 +107,16 @@ impl WrittenBytes {
         }
         let total =
             parts.remove(TOTAL_KEY).ok_or_else(|| spot.wrong_value(format!("it needs the key `{TOTAL_KEY}`")))?;
-        Ok(Some(Self { total, parts, saved: SavedHashes::All }))
+        Ok(Some(Self { total, parts, may_be_saved: true }))
     }
 
     /// Appends the `[recorded.written]` table to plan text that ends with `[recorded]`.
     pub(crate) fn write(&self, out: &mut String) {
         out.push_str("\n[recorded.written] # hashes of the bytes that the programs wrote\n");
-        let digits = match self.saved {
-            SavedHashes::All => self.total.len(),
-            SavedHashes::ShortTotal => SAVED_DIGITS,
-            SavedHashes::Nothing => 0,
-        };
-        out.push_str(&format!("{TOTAL_KEY} = \"{:.digits$}\"\n", self.total));
-        if self.saved != SavedHashes::All {
-            return;
+        if !self.may_be_saved {
+            return out.push_str(&format!("{TOTAL_KEY} = \"\"\n"));
         }
+        out.push_str(&format!("{TOTAL_KEY} = \"{}\"\n", self.total));
         for (label, hash) in &self.parts {
             out.push_str(&format!("{} = \"{hash:.SAVED_DIGITS$}\"\n", quoted(label)));
         }

@@ -4,8 +4,9 @@
 //! and names it in its result.
 
 use std::{
-    fs::File,
+    fs::{File, Permissions},
     io,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -22,6 +23,11 @@ pub(crate) struct StateFile(Mutex<(PathBuf, Option<TempDir>)>);
 /// Returns the directory for the disks of the current job, or `None` if the command will not save them.
 pub fn directory() -> Option<PathBuf> {
     DIRECTORY.lock().clone()
+}
+
+/// Creates a temporary directory that only its owner can enter.
+pub fn private_directory() -> io::Result<TempDir> {
+    tempfile::Builder::new().prefix("reenact-").permissions(Permissions::from_mode(0o700)).tempdir()
 }
 
 pub(super) fn set_directory(directory: Option<PathBuf>) {

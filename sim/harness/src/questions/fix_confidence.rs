@@ -7,6 +7,9 @@
 
 use crate::plan::measured::MeasuredTest;
 
+/// The accepted chance that a regression test passes although its bug is back.
+const MISS_CHANCE: f64 = 0.01;
+
 /// The share of a failure rate that is assumed to be left after an unrelated edit.
 const RATE_LEFT_AFTER_EDIT: f64 = 0.8;
 
@@ -40,6 +43,16 @@ impl From<&MeasuredTest> for Sightings {
 }
 
 impl Sightings {
+    /// Returns the number of passes after which a regression test rules out the bug: it would have shown except with
+    /// [`MISS_CHANCE`], and the chance of [luck](Self::luck) is at most [`FIXED_THRESHOLD`].
+    pub fn passes_to_rule_out(self) -> u64 {
+        /// Keeps a rounding error from adding a pass.
+        const EPSILON: f64 = 1e-9;
+
+        let against_luck = self.seeds as f64 * (FIXED_THRESHOLD.powf(-1.0 / self.failures as f64) - 1.0);
+        self.passes_needed(MISS_CHANCE).max((against_luck - EPSILON).ceil() as u64)
+    }
+
     /// Returns the number of passes that a build with the bug reaches only with the probability `miss_chance`.
     ///
     /// It assumes a lower rate than the measured one: the lower end of the Wilson interval for one standard deviation,
@@ -124,6 +137,8 @@ mod tests {
     fn a_rarer_or_less_certain_failure_needs_more_passes() {
         let needed = |(failures, seeds)| sightings(failures, seeds, 0).passes_needed(0.01);
         assert_eq!([(10, 10), (10, 20), (1, 2), (0, 9)].map(needed), [4, 13, 25, u64::MAX]);
+        let to_rule_out = |(failures, seeds)| sightings(failures, seeds, 0).passes_to_rule_out();
+        assert_eq!([(7, 7), (10, 20), (1, 2), (0, 9), (0, 0)].map(to_rule_out), [7, 13, 254, u64::MAX, u64::MAX]);
     }
 
     #[test]

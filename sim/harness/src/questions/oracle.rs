@@ -7,12 +7,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     cause_proof::{self, Comparison, Finding, SHRINK_WORK},
-    fix_confidence::Sightings,
     regression_plan::RegressionPlan,
     regression_test::{
-        MISS_CHANCE, RegressionTest,
+        RegressionTest,
         measure::{self, MEASURED_SEEDS_MAX},
-        trial::{self, Conclusion, Goal, Trial},
+        trial::{self, Conclusion, Trial},
     },
 };
 use crate::{
@@ -167,24 +166,21 @@ impl Tally {
         let measurement =
             measure::measure_with(&mut build.experiment(), None, plan, &failure, Vec::new(), MEASURED_SEEDS_MAX);
         let measured = Arc::new(measurement.unwrap().unwrap().test);
-        let rate = Sightings::from(&*measured);
         let saved =
             AnyPlan { recorded: Some(Recorded::of(&failure.verdict, "")), measured: Some(measured), ..plan.clone() };
         let test = RegressionTest::new(&saved, RegressionPlan::pinned(&saved.regression_test()));
 
-        let fix = Goal::Fix { rate, passes_min: rate.passes_needed(MISS_CHANCE), seeds: None };
-        let mut trials = [fix, Goal::Regression].map(|goal| Trial::new(test.clone(), goal));
+        let mut trials = [Trial::new(test)];
         trial::run_all(&mut build.edited(edit).experiment(), &mut trials, "", &mut |_, _, _| {}).unwrap();
-        for (trial, command) in trials.iter().zip(["confirm", "replay"]) {
-            let is_ruled_out = trial.conclusion() == Conclusion::RuledOut;
-            if edit == Edit::Fixes {
-                let kind = if build.rate >= 100 * FREQUENT { "frequent" } else { "rare" };
-                self.add(&format!("{command}: fixes of {kind} failures that are accepted"), is_ruled_out);
-                assert_ne!(trial.conclusion(), Conclusion::Fails);
-            } else {
-                self.add(&format!("{command}: unfixed builds that are accepted"), is_ruled_out);
-                self.add(&format!("{command}: unfixed builds that are accepted, {edit:?}"), is_ruled_out);
-            }
+        let conclusion = trials[0].conclusion();
+        let is_ruled_out = conclusion == Conclusion::RuledOut;
+        if edit == Edit::Fixes {
+            let kind = if build.rate >= 100 * FREQUENT { "frequent" } else { "rare" };
+            self.add(&format!("fixes of {kind} failures that are accepted"), is_ruled_out);
+            assert_ne!(conclusion, Conclusion::Fails);
+        } else {
+            self.add("unfixed builds that are accepted", is_ruled_out);
+            self.add(&format!("unfixed builds that are accepted, {edit:?}"), is_ruled_out);
         }
     }
 
@@ -200,9 +196,9 @@ impl Tally {
             std::fs::write(path, lines.collect::<String>()).unwrap();
         }
         assert!(self.percent("harmless steps that are confirmed") <= wrong_percent);
-        assert!(self.percent("confirm: unfixed builds that are accepted") <= wrong_percent);
+        assert!(self.percent("unfixed builds that are accepted") <= wrong_percent);
         assert!(self.percent("causes of frequent failures that are confirmed") >= 90.0);
-        assert!(self.percent("confirm: fixes of frequent failures that are accepted") >= 90.0);
+        assert!(self.percent("fixes of frequent failures that are accepted") >= 90.0);
     }
 }
 

@@ -37,6 +37,9 @@ const CHEAP_RETRY_SEEDS: usize = 9;
 const UNMET_NEEDS_ADVICE: &str =
     "adapt the plan, or remove what the failure does not need from its steps or its recorded `needs`";
 
+/// The same for a plan without a recorded failure.
+const IDLE_STEP_ADVICE: &str = "correct the plan, or add `optional = true` to a step that may do nothing";
+
 /// The advice that ends the verdict's message if a pass does not count because the system file changed a setting that
 /// may hide the recorded failure.
 const CHANGED_SETTINGS_ADVICE: &str = "if the change cannot hide the failure, make it in the `system` of the plan, too";
@@ -53,7 +56,8 @@ pub fn may_hide_failure(result: &Outcome) -> bool {
 pub struct RegressionPlan {
     /// The plan to run, without its recorded outcome.
     pub plan: AnyPlan,
-    /// The recorded violation, and the conditions under which it occurred. If this is `None`, every pass counts.
+    /// The recorded violation, and the conditions under which it occurred. A plan without a recorded outcome has a pass
+    /// here, and its required steps. If this is `None`, every pass counts.
     pub failure: Option<(RecordedFailure, Needs)>,
     /// A sentence for each difference between the saved plan and `plan`, if it was moved to another system file.
     pub differences: Vec<String>,
@@ -79,8 +83,11 @@ impl RegressionPlan {
     /// Prepares a saved plan to run with the system file, images and releases that it was saved with.
     pub fn pinned(plan: &AnyPlan) -> Self {
         let recorded = plan.recorded_failure();
-        let is_violation = recorded.verdict.class.is_violation();
-        let failure = if is_violation { Some((recorded, plan.recorded_needs())) } else { None };
+        let needs = plan.recorded_needs();
+        let failure = match &plan.recorded {
+            Some(_) => recorded.verdict.class.is_violation().then_some((recorded, needs)),
+            None => Some((recorded, Needs { steps: needs.steps, ..Needs::default() })),
+        };
         Self {
             plan: AnyPlan { recorded: None, ..plan.clone() },
             failure,
@@ -91,20 +98,9 @@ impl RegressionPlan {
         }
     }
 
-    /// Prepares a saved plan as a regression test for another build. A pass counts only under the conditions of the
-    /// plan's recorded failure. Unlike [`Self::pinned`], this also sets conditions for a plan without a recorded
-    /// outcome, by deriving them from the plan's text.
-    fn for_other_build(plan: &AnyPlan) -> Self {
-        let mut regression = Self::pinned(plan);
-        if plan.recorded.is_none() {
-            regression.failure = Some((plan.recorded_failure(), plan.recorded_needs()));
-        }
-        regression
-    }
-
     /// Prepares a saved plan to run with the current container images, and with these release directories.
     pub fn with_current_images(plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, Refused> {
-        let regression = Self::for_other_build(plan);
+        let regression = Self::pinned(plan);
         let plan = plan.system.typed.with_current_releases(&regression.plan, path, upgrade).map_err(Refused)?;
         Ok(Self { plan, ..regression })
     }
@@ -112,7 +108,11 @@ impl RegressionPlan {
     /// Prepares a saved plan to run with another system file, given as the plan `setup`. The error says why the plan
     /// does not suit that file, for example because a step names something that the file lacks.
     pub fn with_system_file(plan: &AnyPlan, setup: &AnyPlan) -> Result<Self, String> {
-        let regression = Self::for_other_build(plan);
+        // The other file must also have the machines and checks of a plan without a recorded outcome.
+        let mut regression = Self::pinned(plan);
+        if let Some((_, needs)) = &mut regression.failure {
+            *needs = plan.recorded_needs();
+        }
         let system = plan.system;
         if !setup.system.is(system) {
             return Err("it tests another kind of system".to_owned());
@@ -159,7 +159,7 @@ impl RegressionPlan {
     /// Returns the warnings to print after a passing run: a line for each thing that the pass does not show about the
     /// recorded failure. The text is empty if the run did not pass, or there is no such failure.
     pub fn caveats(&self, result: &Outcome) -> String {
-        if self.failure.is_none() || result.verdict.class != Class::Pass {
+        if !self.has_recorded_failure() || result.verdict.class != Class::Pass {
             return String::new();
         }
         let caveats = self.plan.system.backend.caveats(&self.plan, result);
@@ -170,6 +170,11 @@ impl RegressionPlan {
     pub fn other_seeds(&self) -> impl Iterator<Item = u64> + use<> {
         let own_seed = self.plan.seed;
         (1..).filter(move |seed| *seed != own_seed)
+    }
+
+    /// Whether the plan records a violation.
+    pub fn has_recorded_failure(&self) -> bool {
+        self.failure.as_ref().is_some_and(|(failure, _)| failure.verdict.class.is_violation())
     }
 
     /// Whether a run with this verdict reproduced the recorded failure.
@@ -243,7 +248,7 @@ impl RegressionPlan {
             return Some(Rejection { detail, may_hide_failure: true });
         }
 
-        let excuses = self.new_excuses(failure, needs, result);
+        let excuses = if self.has_recorded_failure() { self.new_excuses(failure, needs, result) } else { Vec::new() };
         let has_new_excuse = !excuses.is_empty();
         result.unmet_needs = self.plan.system.backend.unmet_needs(&self.plan, result, needs);
         result.unmet_needs.extend(self.changed_settings.iter().cloned());
@@ -252,8 +257,13 @@ impl RegressionPlan {
             return None;
         }
 
-        let remedy = if self.changed_settings.is_empty() { UNMET_NEEDS_ADVICE } else { CHANGED_SETTINGS_ADVICE };
-        let detail = format!("the run passes, but proves nothing about the failure of its plan: {reasons}; {remedy}");
+        let remedy = match self.has_recorded_failure() {
+            _ if !self.changed_settings.is_empty() => CHANGED_SETTINGS_ADVICE,
+            true => UNMET_NEEDS_ADVICE,
+            false => IDLE_STEP_ADVICE,
+        };
+        let subject = if self.has_recorded_failure() { " about the failure of its plan" } else { "" };
+        let detail = format!("the run passes, but proves nothing{subject}: {reasons}; {remedy}");
         // A test case may be skipped or retried in exactly those runs in which it would fail.
         let may_lack_test_case = result.cases.is_some() && !result.unmet_needs.is_empty();
         Some(Rejection { detail, may_hide_failure: has_new_excuse || may_lack_test_case })
@@ -264,7 +274,10 @@ impl RegressionPlan {
     /// reaching the bug.
     fn check_other_failure(&self, failure: &RecordedFailure, result: &Outcome) -> Option<Rejection> {
         let known = &self.plan.body.known_failures;
-        if self.is_reproduced_by(&result.verdict) || !known::accepts(known, &self.plan, result) {
+        if !self.has_recorded_failure()
+            || self.is_reproduced_by(&result.verdict)
+            || !known::accepts(known, &self.plan, result)
+        {
             return None;
         }
         let fingerprint = &result.verdict.fingerprint;

@@ -2,9 +2,10 @@
 //!
 //! A minimal plan explains a bug well, but often fails with few seeds. So `measure` looks for a stronger variant while
 //! the buggy build is still there, and records how often it fails. That rate decides how many seeds a `trial` runs.
-//! An edit can also move the bug to another event, so `aims` then tries the faults at the other matching events.
+//! An edit can also move the bug to another event or time, so `aims` then tries the faults there.
 
 mod aims;
+mod fixed_times;
 pub mod measure;
 pub mod trial;
 
@@ -26,23 +27,24 @@ use crate::{
     verdict::Class,
 };
 
-/// The accepted chance that a regression test passes although its bug is back.
-pub const MISS_CHANCE: f64 = 0.01;
-
 /// The [work](crate::experiment::work) after which a test gets no further seed, once it has had [`SEEDS_GRANTED`].
 const WORK_MAX: Duration = Duration::from_secs(30);
 
-/// The number of seeds that a test gets if it needs them, however expensive they are.
-const SEEDS_GRANTED: u64 = 100;
+/// The number of seeds that a test gets unless its answer is clear sooner, however expensive they are.
+pub const SEEDS_GRANTED: u64 = 200;
 
-/// The number of passes that a plan without a failure rate needs.
-const PASSES_WITHOUT_RATE: u64 = 10;
+/// The number of seeds that a test gets if it has no failure rate, so that no passes can rule out its bug.
+const SEEDS_WITHOUT_RATE: u64 = 10;
 
 /// The number of seeds with which a test gets to meet an event that replaces a missing one.
 const REPLACEMENT_SEEDS: usize = 2;
 
 /// The advice for a test that fails too rarely, or has no rate.
 pub const WEAK_TEST_REMEDY: &str = "`shrink` the plan on a build that has the bug, with a larger --budget";
+
+/// The problem of a test that [needs an exact time](RegressionTest::needs_exact_time), with the remedy.
+pub const EXACT_TIME_PROBLEM: &str = "the failure needs a step at an exact time, so any change of timing can hide it; make \
+                                      that step wait for an event, and `shrink` the plan again";
 
 /// The test for a saved failure, ready to run on one build.
 #[derive(Clone)]
@@ -79,9 +81,14 @@ impl RegressionTest {
         self.measured.as_deref().map(Sightings::from)
     }
 
-    /// Returns the number of passes after which the bug would have shown, except with [`MISS_CHANCE`].
+    /// Returns the number of passes that rule out the bug.
     pub fn passes_needed(&self) -> u64 {
-        self.rate().map_or(PASSES_WITHOUT_RATE, |rate| rate.passes_needed(MISS_CHANCE))
+        self.rate().map_or(SEEDS_WITHOUT_RATE, Sightings::passes_to_rule_out)
+    }
+
+    /// Whether the failure was seen only with a step at one exact time, so that no passes can rule it out.
+    pub fn needs_exact_time(&self) -> bool {
+        self.measured.as_ref().is_some_and(|measured| measured.needs_exact_time)
     }
 
     /// Returns the seeds that failed on the build with the bug. After a small edit, they are the likeliest to fail.

@@ -90,6 +90,31 @@ fn a_redelivery_is_a_violation_with_the_flag() {
 }
 
 #[test]
+fn a_bank_without_a_first_or_a_final_read_is_not_called_valid() {
+    let folder = folder();
+    let operation = |f: &str, argument: &str, result: &str| {
+        let event = |phase: &str, value: &str| format!("{{:process 0 :type :{phase} :f :{f} :value {value}}}\n");
+        event("invoke", argument) + &event("ok", result)
+    };
+    let read = |balances| operation("read", "nil", balances);
+    let (first, transfer) = (read("{0 5 1 5}"), "{:from 0 :to 1 :amount 2}");
+    for (first, last, status) in [
+        (&*first, "{0 3 1 7} :final? true", 0),
+        (&*first, "{0 5 1 5} :final? true", 1),
+        (&*first, "{0 5 1 5}", 0),
+        ("", "{0 5 1 5} :final? true", 3),
+    ] {
+        write(
+            folder.path(),
+            "bank.edn",
+            &format!("{first}{}{}", operation("transfer", transfer, transfer), read(last)),
+        );
+        let text = output(folder.path(), &["check", "bank.edn"], status);
+        assert_eq!(text.contains("a lost transfer cannot show"), !last.contains("final"), "{text}");
+    }
+}
+
+#[test]
 fn several_files_have_a_line_each_and_the_most_important_status() {
     let folder = folder();
     write(folder.path(), "good.jsonl", &with_read(2));

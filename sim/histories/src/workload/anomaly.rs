@@ -17,6 +17,10 @@ pub struct Report {
     /// The number of missing messages that takes without an answer may have removed. If there are some, the history
     /// of a queue is valid, but does not show that the queue keeps its messages.
     pub excused_messages: u64,
+    /// Whether a bank's history has no read before its first transfer, so that no lost transfer can show.
+    pub lacks_first_read: bool,
+    /// Whether a bank's history has transfers but no final read, so that no lost transfer can show.
+    pub lacks_final_read: bool,
     /// The number of operations.
     pub operations: usize,
     /// The number of clients.

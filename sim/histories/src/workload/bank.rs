@@ -271,6 +271,8 @@ impl Model for Bank {
     }
 
     fn finish(&mut self, findings: &mut Findings) {
+        findings.report.lacks_first_read = self.has_transfers && !self.has_baseline;
+        findings.report.lacks_final_read = self.has_transfers && self.finals.is_empty();
         if self.has_transfers
             && findings.report.anomalies.is_empty()
             && let Some(reason) = self.gap(findings)

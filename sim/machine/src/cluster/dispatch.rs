@@ -10,7 +10,7 @@ use crate::{
     kernel::{
         failable::{FAILED_SYNC_NOTE_PREFIX, FAILED_WRITE_NOTE},
         fault::Effect,
-        record::DIED,
+        record::{DIED, FAILED},
     },
     record::{self, Operation},
 };
@@ -67,7 +67,8 @@ impl Cluster {
         for crash in self.memory.take_caught_crashes() {
             if let Some(program) = self.owning_program(crash.process) {
                 let (signal, path, function, stack) = (crash.signal, crash.path, crash.function, crash.stack);
-                self.deaths.push(Death { program, signal, path, function, stack, caught_ns: Some(crash.at_ns) });
+                let (caught_ns, is_interrupted) = (Some(crash.at_ns), crash.is_interrupted);
+                self.deaths.push(Death { program, signal, path, function, stack, caught_ns, is_interrupted });
             }
         }
     }
@@ -107,10 +108,20 @@ impl Cluster {
             if let Some(attempt) = CallAttempt::from_note(note, program, &self.hosts[host as usize].file_names) {
                 self.watch_reports.call_attempts.push(attempt);
             }
+        } else if note == FAILED {
+            self.failed_exits.push((program, at_ns));
         } else if let Some(DeathNote { signal, path, function }) = DeathNote::parse(note) {
             let function = function.map(str::to_owned);
             let stack = self.memory.take_stack(process);
-            self.deaths.push(Death { program, signal, path: path.into(), function, stack, caught_ns: None });
+            self.deaths.push(Death {
+                program,
+                signal,
+                path: path.into(),
+                function,
+                stack,
+                caught_ns: None,
+                is_interrupted: false,
+            });
         } else {
             self.notes.append(program, process, note);
         }

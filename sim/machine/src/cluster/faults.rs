@@ -75,6 +75,11 @@ impl Cluster {
         *stalled_until_ns = until_ns.max(*stalled_until_ns);
     }
 
+    /// Lets the stall of a machine's disk end earlier, at `until_ns`.
+    pub fn shorten_stall(&mut self, host: HostId, until_ns: u64) {
+        self.memory.kernel().shorten_stall(host, until_ns);
+    }
+
     /// Kills a machine's programs, and resets its disk to the initial state. The disk is then empty, unless
     /// [`Cluster::fill`] gave it initial files.
     pub fn wipe(&mut self, host: HostId) -> Result<(), MachineError> {

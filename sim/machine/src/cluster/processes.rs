@@ -113,6 +113,11 @@ impl Cluster {
         true
     }
 
+    /// Whether a process of a machine has been waiting in the handler of a crash signal for over a second.
+    pub fn has_stuck_crash_handler(&mut self, host: HostId) -> bool {
+        self.live_processes(host).into_iter().any(|process| self.memory.has_stuck_crash_handler(process))
+    }
+
     /// Adds to [`Cluster::take_deaths`] the processes of a machine that hang in the handler of a crash signal. Call it
     /// at the end of a run.
     pub fn find_stuck_crash_handlers(&mut self, host: HostId) {

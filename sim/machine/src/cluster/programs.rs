@@ -65,6 +65,8 @@ pub struct Death {
     pub stack: Vec<String>,
     /// The simulated time at which a handler caught the signal, if one did.
     pub caught_ns: Option<u64>,
+    /// Whether a kill or the end of the run interrupted that handler, which might still have returned.
+    pub is_interrupted: bool,
 }
 
 impl Cluster {
@@ -149,11 +151,16 @@ impl Cluster {
         // A process that lives on may still complete a line or a UTF-8 character.
         if self.program_processes(program).is_empty() {
             self.notes.flush(program);
-            for descriptor in self.decoder.finish_writer(program) {
-                self.report_output(at_ns, program, descriptor, char::REPLACEMENT_CHARACTER.into());
+            for (descriptor, text) in self.decoder.finish_writer(program) {
+                self.report_output(at_ns, program, descriptor, text);
             }
         }
         self.events.push(Event { at_ns, program, what: Happened::Ended(status) });
+    }
+
+    /// Keeps the bytes of a program's standard output apart that are not UTF-8; see [`crate::decode_exactly`].
+    pub fn keep_output_bytes(&mut self, program: ProgramId) {
+        self.decoder.keep_bytes(program);
     }
 
     /// Emits the event for text that a program wrote to standard output or standard error, unless the text is empty.
@@ -169,6 +176,11 @@ impl Cluster {
     /// Returns the output, the exits and the unsupported system calls of programs since the last call.
     pub fn take_events(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.events)
+    }
+
+    /// Returns the program and the time of each process that has exited with a status other than 0 since the last call.
+    pub fn take_failed_exits(&mut self) -> Vec<(ProgramId, u64)> {
+        std::mem::take(&mut self.failed_exits)
     }
 
     /// Returns the processes that died of a signal since the last call. Those that the harness killed are not included.

@@ -87,7 +87,7 @@ pub enum Mount {
     /// A path at or below one that [`Cluster::show`] or [`Cluster::share`] returned, and whether the mount is
     /// read-only.
     Real(PathBuf, bool),
-    /// A directory that a power loss empties, like a tmpfs.
+    /// A directory in memory, like a tmpfs. A power loss and [`Cluster::empty_memory_mounts`] empty it.
     Memory,
 }
 
@@ -159,6 +159,15 @@ impl Cluster {
     /// Makes all programs that start on a machine from now on run in this root, and as its user.
     pub fn set_root(&mut self, host: HostId, root: Root) {
         self.roots.by_host.insert(host, root);
+    }
+
+    /// Empties each [`Mount::Memory`] of a machine, as the end of a container does. No program may be running on it.
+    pub fn empty_memory_mounts(&self, host: HostId) {
+        let mounts = self.roots.by_host.get(&host).into_iter().flat_map(|root| &root.mounts);
+        for (mount_point, mount) in mounts.filter(|(_, mount)| matches!(mount, Mount::Memory)) {
+            // The directory is missing until the next program starts.
+            let _ = fs::remove_dir_all(self.mount_source(host, mount_point, mount));
+        }
     }
 
     /// Returns the first mount point at which a machine mounts the shared volume at `share_path`, or any part of it.

@@ -39,6 +39,8 @@ pub(crate) struct CaughtCrash {
     pub path: PathBuf,
     pub function: Option<String>,
     pub stack: Vec<String>,
+    /// Whether the harness interrupted the handler, which might still have returned.
+    pub is_interrupted: bool,
 }
 
 /// The process, thread or run that is about to end.
@@ -68,28 +70,46 @@ impl Memory {
         }
     }
 
+    /// Whether [`Self::find_stuck_crash_handlers`] would find a thread. This changes nothing.
+    pub(crate) fn has_stuck_crash_handler(&mut self, process: u32) -> bool {
+        self.crash_handlers().is_used
+            && self.live_threads(process).into_iter().any(|slot| self.crash_of_thread(slot, Ending::Run).is_some())
+    }
+
     pub(crate) fn take_caught_crashes(&mut self) -> Vec<CaughtCrash> {
         std::mem::take(&mut self.caught_crashes)
     }
 
     fn find_caught_crashes(&mut self, process: u32, ending: Ending) {
         let holder = self.kernel().schedule.holder as usize;
-        for slot in 0..self.kernel().schedule.threads_used as usize {
-            let thread = self.kernel().schedule.threads[slot];
-            let is_alive = !matches!(thread.state, State::Free | State::Ended);
-            if thread.process != process || !is_alive || ending == Ending::Thread && slot != holder {
+        for slot in self.live_threads(process) {
+            if ending == Ending::Thread && slot != holder {
                 continue;
             }
-
-            let handlers = self.crash_handlers().by_thread[slot];
-            let mut open = handlers.iter().filter(|handler| handler.tid == thread.tid);
-            if let Some(crash) = open.find_map(|handler| self.caught_crash(slot, handler, ending)) {
-                self.caught_crashes.push(crash);
-            }
+            let crash = self.crash_of_thread(slot, ending);
+            self.caught_crashes.extend(crash);
             for handler in &mut self.crash_handlers().by_thread[slot] {
                 handler.tid = 0;
             }
         }
+    }
+
+    fn live_threads(&mut self, process: u32) -> Vec<usize> {
+        let schedule = &self.kernel().schedule;
+        let is_live = |slot: &usize| {
+            let thread = &schedule.threads[*slot];
+            thread.process == process && !matches!(thread.state, State::Free | State::Ended)
+        };
+        (0..schedule.threads_used as usize).filter(is_live).collect()
+    }
+
+    fn crash_of_thread(&mut self, slot: usize, ending: Ending) -> Option<CaughtCrash> {
+        let tid = self.kernel().schedule.threads[slot].tid;
+        let handlers = self.crash_handlers().by_thread[slot];
+        handlers
+            .iter()
+            .filter(|handler| handler.tid == tid)
+            .find_map(|handler| self.caught_crash(slot, handler, ending))
     }
 
     /// Returns the crash that `handler` hides, unless the thread in `slot` has left it or may be about to.
@@ -117,6 +137,7 @@ impl Memory {
             path: inspected.program,
             function: crash::crashed_function(pid, handler.registers),
             stack: crash::frame_names(pid, handler.registers).unwrap_or_default(),
+            is_interrupted: ending == Ending::Run,
         })
     }
 

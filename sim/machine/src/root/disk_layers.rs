@@ -5,13 +5,15 @@
 //! `EIO`.
 //!
 //! Each isolated process gets a private directory, and holds a lock on it for as long as it lives. Its parent removes
-//! the directory afterwards. If the parent is killed too, the next Reenact command removes it.
+//! the directory afterwards. If the parent is killed too, the command removes it before it exits, or else the next one.
 
 use std::{
     fs::{self, DirBuilder, File, Permissions},
     io,
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
 };
 
 use rustix::{
@@ -73,11 +75,24 @@ impl DiskLayers {
     }
 }
 
-/// Removes this user's on-disk overlay layers whose isolated process has exited, and so released its lock.
-pub fn remove_abandoned() {
-    if tmpfs_supports_user_xattrs() {
-        return;
+/// Removes the on-disk overlay layers of the runs that an interrupted command has killed.
+pub fn remove_layers_of_killed_runs() {
+    /// A killed process releases its lock a little later. Layers that stay locked belong to another command.
+    const WAIT_MAX: Duration = Duration::from_secs(2);
+
+    let start = Instant::now();
+    while remove_abandoned() > 0 && start.elapsed() < WAIT_MAX {
+        thread::sleep(WAIT_MAX / 100);
     }
+}
+
+/// Removes this user's on-disk overlay layers whose isolated process has exited, and so released its lock. Returns the
+/// number of those that remain.
+pub fn remove_abandoned() -> usize {
+    if tmpfs_supports_user_xattrs() {
+        return 0;
+    }
+    let mut remaining = 0;
     let user = rustix::process::geteuid().as_raw();
     for entry in candidate_parents().iter().filter_map(|parent| fs::read_dir(parent).ok()).flatten().flatten() {
         let is_ours = entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX)
@@ -90,7 +105,9 @@ pub fn remove_abandoned() {
             // If this fails, the next command tries again.
             let _ = fs::remove_dir_all(entry.path());
         }
+        remaining += usize::from(is_ours && entry.path().exists());
     }
+    remaining
 }
 
 /// Whether tmpfs supports `user.*` extended attributes. It tries to set one on a memfd, which lives in the kernel's

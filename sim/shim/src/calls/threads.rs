@@ -9,7 +9,10 @@ use core::{arch::naked_asm, sync::atomic::Ordering::Relaxed};
 use super::{futex, lookups, maps, permissions};
 use crate::{
     breakpoints, cases, counter,
-    kernel::schedule::{Key, State, Wait, WaitKind},
+    kernel::{
+        record::{FAILED, Kind},
+        schedule::{Key, State, Wait, WaitKind},
+    },
     prelude::*,
     start::{STACK_BYTES, STACKS},
     traps,
@@ -286,6 +289,9 @@ pub fn exit_group(task: &mut Task, status: u32) -> Result {
     maps::record_changes(task);
     let process = task.schedule().process();
     crash_handlers::check_process(task, process);
+    if status != 0 && task.kernel.settings.cluster {
+        record::push_without_mmap_check(task, Kind::Note, record::NO_FIELDS, &[FAILED.as_bytes()]);
+    }
     turn::exit_process(task, || status)
 }
 

@@ -25,6 +25,9 @@ const PENDING_HOLDS_MAX: usize = 8;
 /// [`Kernel::end_holds`] can wake it early.
 pub(crate) const HOLD_WAIT: Wait = Wait { kind: WaitKind::Time, bits: 1, key: Key::NONE };
 
+/// The wait of a sync on a stalled disk, which [`Kernel::shorten_stall`] wakes early.
+pub(crate) const STALLED_SYNC_WAIT: Wait = Wait { kind: WaitKind::Time, bits: 2, key: Key::NONE };
+
 /// The harness's request to suspend a thread in its current call. The thread picks up the request when it next runs.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
@@ -145,14 +148,28 @@ impl Kernel {
     /// Returns the simulated time at which a sync that starts now completes.
     ///
     /// A sync with something to write (`has_work`) takes between 0.5 and 1.5 times [`Pace::sync_ns`], and any other
-    /// sync takes no time. Neither completes while the machine's disk is stalled.
+    /// sync takes no time. A stalled disk delays both further.
     pub fn sync_end_ns(&mut self, has_work: bool) -> u64 {
         let now_ns = self.schedule.now_ns;
         let mean_ns = if has_work { self.pace.sync_ns } else { 0 };
         let jitter_ns = if mean_ns == 0 { 0 } else { self.schedule.sync_stream().below(mean_ns) };
-        let end_ns = now_ns + mean_ns / 2 + jitter_ns;
+        now_ns + mean_ns / 2 + jitter_ns
+    }
 
-        let stalled_until_ns = self.pace.stalled_until_ns.get(self.schedule.host() as usize).copied().unwrap_or(0);
-        end_ns.max(stalled_until_ns)
+    /// Returns the time at which the stall of the running thread's disk ends.
+    pub(crate) fn stall_end_ns(&self) -> u64 {
+        self.pace.stalled_until_ns.get(self.schedule.host() as usize).copied().unwrap_or(0)
+    }
+
+    /// Lets the stall of a machine's disk end at `until_ns`, also for the syncs that are waiting already.
+    pub fn shorten_stall(&mut self, host: u32, until_ns: u64) {
+        self.pace.stalled_until_ns[host as usize] = until_ns;
+        for slot in 0..self.schedule.threads_used {
+            let thread = self.schedule.threads[slot as usize];
+            let is_stalled = thread.state == State::Waiting && thread.wait == STALLED_SYNC_WAIT;
+            if is_stalled && self.schedule.processes[thread.process as usize].host == host {
+                self.schedule.set_state(slot, State::Ready);
+            }
+        }
     }
 }

@@ -11,6 +11,9 @@ use super::{End, Kernel, RECORD_BYTES, full::Table};
 /// function.
 pub const DIED: &str = "died of signal ";
 
+/// The text with which the shim tells the harness that a process in a cluster exits with a status other than 0.
+pub const FAILED: &str = "\0fails";
+
 /// The prefix of the text with which the shim tells the harness that a process of a user's test calls `execve`. Its
 /// PID, a space and its parent's PID follow, and then its first arguments. A zero byte ends each of these parts.
 pub const EXECUTED: &str = "\0executes ";

@@ -508,8 +508,9 @@ impl Comparison {
         let lines: Vec<String> = Mask::for_system(system).hide(&output).lines().map(clean_output_line).collect();
         let line_refs: Vec<&str> = lines.iter().map(String::as_str).collect();
 
-        match (status, cases_run(&line_refs)) {
-            // The project has no doctests.
+        let count = cases_run(&line_refs);
+        self.baseline.has_doctests = count != Some(0);
+        match (status, count) {
             (Some(0), Some(0)) => {}
             (Some(0), Some(count)) => {
                 let note = format!("{} passed, but ran only without the simulation", counted(count, "doctest"));

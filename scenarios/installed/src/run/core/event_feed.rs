@@ -164,6 +164,11 @@ fn quote_special_numbers(mut rest: &str) -> String {
 }
 
 impl FeedEvent {
+    /// Whether this is a log line that looks like JSON, but has no fields because it is invalid.
+    pub fn is_invalid_json(&self) -> bool {
+        self.fields == "null"
+    }
+
     /// Returns the words with which a report quotes the event after the name of its machine.
     pub fn in_words(&self) -> String {
         match self.kind {

@@ -103,6 +103,8 @@ pub enum NoEffect {
     /// Only some of the nodes were upgraded.
     #[error("the two releases need not work together")]
     MixedReleases,
+    #[error("the system has no keys and no invariants")]
+    NothingToCheck,
     /// A node's data could not be read in time.
     #[error("a machine gave no data")]
     NoData,

@@ -33,6 +33,8 @@ pub struct FunctionWatcher {
     /// For each node, the hit of its failpoint that is awaited, counting from 1. Its watch follows those of `steps`.
     /// The list is empty if the plan has no failpoint, or too few watches are left.
     awaited_hits: Vec<u64>,
+    /// For each node, whether its server has turned on a point itself since it started. One last watch notices that.
+    has_own_points: Vec<bool>,
 }
 
 /// A plan step that waits until a node enters a function, or returns from it.
@@ -64,9 +66,9 @@ impl FunctionWatcher {
 
         let nodes = core.system.nodes.len();
         let has_failpoints = core.plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Failpoint);
-        let awaited_hits = vec![0; if has_failpoints && steps.len() + nodes <= WATCHES { nodes } else { 0 }];
+        let awaited_hits = vec![0; if has_failpoints && steps.len() + nodes < WATCHES { nodes } else { 0 }];
 
-        let watcher = Self { steps, fault_phase_count_max: None, awaited_hits };
+        let watcher = Self { steps, fault_phase_count_max: None, awaited_hits, has_own_points: vec![false; nodes] };
         if !watcher.steps.is_empty() || !watcher.awaited_hits.is_empty() {
             watcher.enable_breakpoints(core, None);
         }
@@ -77,7 +79,10 @@ impl FunctionWatcher {
     /// be counted, both in the code of the system under test and in the files that match one of its patterns.
     fn enable_breakpoints(&self, core: &mut Core<'_>, counted_files: Option<Vec<String>>) {
         let of_failpoints = self.awaited_hits.iter().map(|_| failpoints::EVALUATION.to_owned());
-        let patterns = self.steps.iter().map(|step| step.pattern.clone()).chain(of_failpoints).collect();
+        let mut patterns: Vec<_> = self.steps.iter().map(|step| step.pattern.clone()).chain(of_failpoints).collect();
+        if !self.awaited_hits.is_empty() {
+            patterns.push(failpoints::CONFIGURATION.to_owned());
+        }
         core.cluster.use_breakpoints(core.system.nodes.len(), patterns, counted_files);
     }
 
@@ -121,6 +126,10 @@ impl FunctionWatcher {
     pub fn record_hit(&mut self, core: &mut Core<'_>) -> Option<(usize, u64)> {
         let (entry, watch_bits) = core.cluster.take_entry()?;
         let node = entry.host as usize;
+        if !self.awaited_hits.is_empty() && watch_bits >> self.configuration_watch() & 1 != 0 {
+            self.has_own_points[node] = true;
+            core.cluster.await_entry(self.configuration_watch(), None, 1, u64::MAX);
+        }
         let hit = self.awaited_hits.get(node).filter(|_| watch_bits >> (self.steps.len() + node) & 1 != 0);
         let failpoint_hit = hit.map(|hit| (node, *hit));
         if watch_bits.trailing_zeros() as usize >= self.steps.len() {
@@ -142,10 +151,23 @@ impl FunctionWatcher {
 
     /// Waits for hit number `nth` of a node's failpoint, which has had `so_far` hits since the server started.
     pub fn await_failpoint(&mut self, core: &mut Core<'_>, node: usize, so_far: u64, nth: u64) {
-        if let Some(awaited) = self.awaited_hits.get_mut(node) {
-            *awaited = nth;
+        if node < self.awaited_hits.len() {
+            self.awaited_hits[node] = nth;
+            if so_far == 0 {
+                self.has_own_points[node] = false;
+                core.cluster.await_entry(self.configuration_watch(), None, 1, u64::MAX);
+            }
             core.cluster.await_entry(self.steps.len() + node, Some(node as HostId), nth - so_far, u64::MAX);
         }
+    }
+
+    /// Whether a node's server has called `fail::cfg` since it started, so that a hit may be that of another point.
+    pub fn has_own_points(&self, node: usize) -> bool {
+        self.has_own_points[node]
+    }
+
+    fn configuration_watch(&self) -> usize {
+        self.steps.len() + self.awaited_hits.len()
     }
 
     /// Whether the hits of a node's failpoints are seen. That takes the symbols of its program.

@@ -370,7 +370,9 @@ pub fn any_client_contacted(core: &Core<'_>, node: usize) -> bool {
 pub fn record_verdict(core: &mut Core<'_>, host: usize, verdict: Result<(), impl FrozenText>) -> Result<(), Stop> {
     let (objection, site) = match verdict {
         Ok(()) => (String::new(), None),
-        Err(error) => (error.to_string(), Some(frozen::objection_site(&error.frozen_text()))),
+        Err(error) => {
+            (error.to_string(), Some(frozen::objection_site(&core.mask.with_stand_ins(&error.frozen_text()))))
+        }
     };
     core.record_fact(host, Fact::Judged { objection: Text::from(&objection[..]), site });
 

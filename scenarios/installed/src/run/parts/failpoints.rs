@@ -22,6 +22,9 @@ use crate::{
 /// The function that fail-rs calls for a point that has an action, and for no other.
 pub const EVALUATION: &str = "fail::FailPoint::eval";
 
+/// The functions with which a program turns on a point itself.
+pub const CONFIGURATION: &str = "fail::cfg*";
+
 /// The start of the panic message of a point that has no closure to return from.
 pub const UNSUPPORTED_RETURN: &str = "Return is not supported for the fail point";
 

@@ -62,8 +62,8 @@ pub enum ActiveFault {
     SlowLink(usize, usize, LinkQuality),
     /// A node's disk is full. The fields are the node, and the cluster's number for this disk fault.
     DiskFull(usize, usize),
-    /// A node's disk does not respond. The cluster ends the stall by itself.
-    DiskStall,
+    /// A node's disk does not respond. The fields are the node, and the time at which the stall ends by itself.
+    DiskStall(usize, u64),
     /// One thread is suspended while the others keep running.
     Hold(Hold),
     /// The server on this node starts with the step's failpoint.
@@ -233,7 +233,14 @@ impl Faults {
                 self.past_holds.insert(position, Hold { until_ns, was_alone, ..hold });
             }
             ActiveFault::Failpoint(node) => core.schedule(Nanos::ZERO, Task::ClearFailpoint(node)),
-            ActiveFault::Cuts(_) | ActiveFault::SlowLink(..) | ActiveFault::DiskStall => {}
+            ActiveFault::DiskStall(node, until_ns) if core.now_ns() < until_ns => {
+                let other_ends = self.active.values().filter_map(|fault| match fault {
+                    ActiveFault::DiskStall(other, until_ns) if *other == node => Some(*until_ns),
+                    _ => None,
+                });
+                core.cluster.shorten_stall(node as HostId, other_ends.max().unwrap_or(0));
+            }
+            ActiveFault::Cuts(_) | ActiveFault::SlowLink(..) | ActiveFault::DiskStall(..) => {}
         }
         let now_ns = core.cluster.now_ns();
         core.recorder.fault_ended(position, now_ns);
@@ -316,7 +323,7 @@ impl Faults {
                     }
                 }
                 ActiveFault::DiskFull(..)
-                | ActiveFault::DiskStall
+                | ActiveFault::DiskStall(..)
                 | ActiveFault::Hold(_)
                 | ActiveFault::Failpoint(_) => {}
             }

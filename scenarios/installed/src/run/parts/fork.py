@@ -19,6 +19,15 @@ from types import CodeType, ModuleType
 OWN = "/machine/python"
 codes: dict[str, CodeType] = {}
 status: int | None = None
+# The variables that libraries have read while they were imported, with their values at that time.
+imported: dict[str, str | None] = {}
+
+
+class Watched(os._Environ):  # type: ignore
+    def __getitem__(self, name: str) -> object:
+        imported[name] = None
+        imported[name] = super().__getitem__(name)
+        return imported[name]
 
 
 class Current:
@@ -55,12 +64,14 @@ def prepare(path: str) -> None:
 
 
 def prepare_for(script: str, environment: dict[str, str]) -> None:
+    os.environ.__class__ = Watched
     for path in [os.path.realpath(script)] + [f"{OWN}/reenact.py"] * ("REENACT_ORDERS" in environment):
         try:  # noqa: SIM105
             prepare(path)
         except BaseException:
             # The script meets the same error, and reports it.
             pass
+    os.environ.__class__ = os._Environ
     gc.freeze()
 
 
@@ -97,8 +108,9 @@ def run() -> None:
     """Runs `sys.argv` as Python does."""
     global status
     path = os.path.realpath(sys.argv[0])
-    # A script may be missing, and the threads of a library do not survive `fork`.
-    if path not in codes or "threading" in sys.modules and sys.modules["threading"].active_count() > 1:
+    # A script may be missing, the threads of a library do not survive `fork`, and it may have read another value.
+    has_threads = "threading" in sys.modules and sys.modules["threading"].active_count() > 1
+    if path not in codes or has_threads or any(os.environ.get(name) != imported[name] for name in imported):
         os.execv(sys.executable, [sys.executable, *["-S"] * sys.flags.no_site, *sys.argv])
     sys.path.insert(0, os.path.dirname(path))
     sys.modules["__fork__"], main = sys.modules["__main__"], ModuleType("__main__")

@@ -11,7 +11,6 @@ use machine::cluster::ProgramId;
 use super::{operator::Operator, programs::Programs, servers::Servers};
 use crate::{
     facts::{Fact, frozen::FrozenText as _},
-    log_tail::cause_with_files,
     run::core::{CommandError, Core, Stop},
     spec::{
         knobs,
@@ -251,7 +250,7 @@ pub fn report_violation<T>(
     error: &CommandError,
 ) -> Result<T, Stop> {
     let name = Text::from(&invariant.name[..]);
-    let site = format!("{}: {}", invariant.name, cause_with_files(&error.frozen_text()));
+    let site = format!("{}: {}", invariant.name, core.mask.cause(&error.frozen_text()));
     core.record_fact(
         node,
         Fact::Objected { name, why: Text::from(format!("on {}: {error}", core.machine_name(node))), site },

@@ -149,12 +149,10 @@ impl Logs {
                 core.record_notice(Notice::InjectedAlarm, host, line);
             }
             let excerpt = &line[line.floor_char_boundary(offset.saturating_sub(ALARM_CONTEXT_BYTES))..];
-            let site = format!("{}: {}", core.machine_kind(host), log_tail::cause_with_files(line));
-            let site = site + &log_tail::message_clause(line);
-            core.record_fact(
-                host,
-                Fact::Alarm { text: Text::from(&alarm[..]), line: Text::from(display_line(excerpt)), site },
-            );
+            let message = log_tail::message_clause(&core.mask.with_stand_ins(line));
+            let site = format!("{}: {}{message}", core.machine_kind(host), core.mask.cause(line));
+            let text = Text::from(core.mask.with_stand_ins(alarm));
+            core.record_fact(host, Fact::Alarm { text, line: Text::from(display_line(excerpt)), site });
         }
         Ok(())
     }
@@ -240,6 +238,11 @@ impl Logs {
     /// report was already handled.
     pub fn fatal_report(&self, node: usize) -> Option<&CrashReport> {
         self.crash_reports.get(&node)?.fatal_report()
+    }
+
+    /// Notes that a process of a node's server has exited with a status other than 0.
+    pub fn note_failed_exit(&mut self, node: usize, at_ns: u64) {
+        self.crash_reports.entry(node).or_default().note_failed_exit(at_ns);
     }
 
     /// Marks a node's fatal crash report as handled, so that `fatal_report` does not return it again.

@@ -19,7 +19,6 @@ use super::{
 };
 use crate::{
     facts::{Fact, frozen::FrozenText as _},
-    log_tail::cause_with_files,
     run::core::{CommandError, Core, Stop},
     spec::{operator::Command, terms::ExcuseTerm},
 };
@@ -259,7 +258,7 @@ impl Operator {
 /// stops the run. The command is not retried, because another attempt might cover up what it found.
 pub fn report_violation<T>(core: &mut Core<'_>, admin: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
     let name = &core.system.operator.admins[admin].name;
-    let site = format!("{name}: {}", cause_with_files(&error.frozen_text()));
+    let site = format!("{name}: {}", core.mask.cause(&error.frozen_text()));
     let why = format!("for {}: {error}", core.machine_name(node)).into();
     core.record_fact(node, Fact::AdminFailed { name: Text::from(&name[..]), why, site, is_check: true });
     Err(Stop::Violated)

@@ -177,6 +177,10 @@ impl Programs {
                 started.map_err(|error| self.containers.start_error(core, host, &prepared, error))?
             }
         };
+        // These programs print the values that the checkers compare.
+        if matches!(owner, Owner::Harness | Owner::Client(_)) {
+            core.cluster.keep_output_bytes(id);
+        }
         self.started.insert(id, new_record(owner));
         Ok(id)
     }

@@ -77,6 +77,7 @@ pub struct Servers {
     /// The machine kinds, such as `db` or `upgraded db`, that have been ready. If such a server fails later, the system
     /// file is not to blame.
     ready_kinds: BTreeSet<String>,
+    undecided_handler: Option<String>,
     withheld: WithheldFailures,
     /// The function in which a server crashed, if that crash fails the run.
     crashed_in: Option<String>,
@@ -162,6 +163,7 @@ impl Servers {
         Self {
             by_node: (0..node_count).map(|_| Server::default()).collect(),
             ready_kinds: BTreeSet::new(),
+            undecided_handler: None,
             withheld: WithheldFailures::default(),
             crashed_in: None,
             watchdog_sites: Vec::new(),
@@ -360,6 +362,7 @@ impl Servers {
         self.note_ports(core, node);
         // Even after the server's own exit, leftover processes would keep its ports and files open.
         core.cluster.kill(node as HostId);
+        core.cluster.empty_memory_mounts(node as HostId);
         core.record_simulator_event(node, SimulatorEvent::ProcessExited { cause });
 
         let server = &mut self.by_node[node];

@@ -12,7 +12,7 @@ use super::{FULL_PYTHON_MODULE, PYTHON_MODULE_FILE};
 use crate::{
     check::{INVARIANTS, evidence::ObligationStatus},
     facts::Fact,
-    log_tail::{cause_with_files, display_line},
+    log_tail::display_line,
     run::{
         core::{
             OutputTail, Stop,
@@ -25,11 +25,14 @@ use crate::{
         },
         world::{FIRST_CLIENT, WHOLE_SYSTEM, World},
     },
-    spec::{obligations::ObligationKind, operator::EventInvariant, terms::UnmetReason},
+    spec::{obligations::ObligationKind, operator::EventInvariant, secrets::Mask, terms::UnmetReason},
 };
 
 /// Computing takes no simulated time, so only a command that waits for something reaches this.
 const TIMEOUT: Nanos = Nanos::secs(600);
+
+/// The word that follows the number of checked events if a command does not mistake `null` fields for empty ones.
+const HANDLES_NULL: &str = "handles-null";
 
 /// The answer of an invariant's command.
 enum Answer<'a> {
@@ -63,7 +66,7 @@ pub fn check_all(world: &mut World<'_>, events: &[FeedEvent]) -> Result<(), Stop
             .cluster()
             .run_epilogue(&program, TIMEOUT.0)
             .or_else(|error| fail("invariant-works", format!("the invariant `{name}` does not finish: {error}")))?;
-        match read_answer(&epilogue, events) {
+        match read_answer(&epilogue, events, &world.core().mask) {
             Ok(answer) => record(world, invariant, answer),
             Err(problem) => result = result.and(fail("invariant-works", format!("the invariant `{name}` {problem}"))),
         }
@@ -72,17 +75,26 @@ pub fn check_all(world: &mut World<'_>, events: &[FeedEvent]) -> Result<(), Stop
 }
 
 /// Reads the answer from a command's exit status and last line. The error completes a sentence about the command.
-fn read_answer<'a>(epilogue: &Epilogue, events: &'a [FeedEvent]) -> Result<Answer<'a>, String> {
+fn read_answer<'a>(epilogue: &Epilogue, events: &'a [FeedEvent], mask: &Mask) -> Result<Answer<'a>, String> {
     let Epilogue { status, stdout, stderr, .. } = epilogue;
     let Some(status) = status else { return Err(format!("does not end within {TIMEOUT}")) };
     let last_line = stdout.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or_default();
     let unexpected = |expected: &str| format!("ends with the line `{}`; {expected}", display_line(last_line));
 
     match status.code() {
-        Some(0) => last_line
-            .parse()
-            .map(Answer::Checked)
-            .map_err(|_| unexpected("print the number of events that it checked, or use `reenact.events()`")),
+        Some(0) => {
+            let before_word = last_line.strip_suffix(HANDLES_NULL).map(str::trim_end);
+            let expected = "print the number of events that it checked, or use `reenact.events()`";
+            let checked = before_word.unwrap_or(last_line).parse().map_err(|_| unexpected(expected))?;
+            match events.iter().find(|event| event.is_invalid_json()) {
+                Some(event) if before_word.is_none() => Err(format!(
+                    "may have skipped a line that is not valid JSON; correct the line, or handle `null` fields and \
+                     answer `{checked} {HANDLES_NULL}`: `{}`",
+                    display_line(&mask.hide(&event.text))
+                )),
+                _ => Ok(Answer::Checked(checked)),
+            }
+        }
         Some(VIOLATION_EXIT_CODE) => {
             let (number, message) = last_line.split_once(char::is_whitespace).unwrap_or((last_line, ""));
             let event = number.parse().ok().and_then(|number: usize| events.get(number.checked_sub(1)?));
@@ -106,7 +118,7 @@ fn record(world: &mut World<'_>, invariant: &EventInvariant, answer: Answer<'_>)
     let subject = event.host.map_or("the system".to_owned(), |host| world.machine_name(host));
     let explanation = if message.is_empty() { String::new() } else { format!(": {message}") };
     let why = format!("when {subject} {}{explanation}", event.in_words());
-    let site = format!("{name}: {}", cause_with_files(&message));
+    let site = format!("{name}: {}", world.core().mask.cause(&message));
     let fact = Fact::Objected { name: name.into(), why: why.into(), site };
     world.withhold_at(INVARIANTS, event.host.unwrap_or(WHOLE_SYSTEM), event.at_ns, fact);
 }

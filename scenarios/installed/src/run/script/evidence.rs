@@ -3,7 +3,7 @@
 //! An obligation is something in the system file, such as an admin command, that at least one run must exercise. The
 //! evidence here comes from the disks, from the programs that ran, and from the counters of the parts.
 
-use harness::evidence::Row;
+use harness::{evidence::Row, system::Setup as _};
 use machine::cluster::HostId;
 
 use crate::{
@@ -30,6 +30,13 @@ pub fn rows(world: &mut World<'_>, releases: &Releases, is_complete: bool) -> Ve
     let mut rows: Vec<_> = world.workloads().flat_map(|workload| workload.evidence(world, is_complete)).collect();
     if has_reached_faults {
         rows.extend(world.obligations().rows());
+        let (system, scenario) = (world.system(), world.plan().scenario.as_str());
+        let has_subject = system.scenarios().iter().any(|name| name == scenario);
+        rows.extend(world.obligations().required_rows(system, has_subject.then_some(scenario), is_complete));
+    }
+    // A violation may explain what raised a question, even if it is known.
+    if is_complete && !world.recorder().has_violation() {
+        rows.extend(world.obligations().question_rows());
     }
     rows
 }

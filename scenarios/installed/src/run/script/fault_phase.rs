@@ -236,7 +236,11 @@ pub fn retry_failed_commands(world: &mut World<'_>, disks: &PreparedDisks) -> Re
     let has_failures = !failed.is_empty();
     let tables = &world.system().operator.admins;
     // The other commands may have left a difference behind, which their retries remove.
-    failed.sort_by_key(|invocation| tables[invocation.admin].is_atomic);
+    failed.sort_by_key(|invocation| match tables[invocation.admin].atomic {
+        Some(false) => 0,
+        None => 1,
+        Some(true) => 2,
+    });
     for invocation in failed {
         let table = &tables[invocation.admin];
         let has_left = invocation.is_for_member && world.machines().is_absent(invocation.node);

@@ -16,7 +16,7 @@ use crate::{
     },
     spec::{
         operator::{Admin, Invariant, Property},
-        terms::CoverageGap,
+        terms::{CoverageGap, Question},
     },
 };
 
@@ -52,10 +52,10 @@ pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Compares the replicas before the failed command of `table` runs again, which could make them agree. A difference
-/// fails the run if the command is atomic. Otherwise it may be the command's unfinished work, so the summary names it.
+/// fails the run if the command is atomic. Otherwise it may be the command's unfinished work.
 pub fn compare_before_retry(world: &mut World<'_>, table: &Admin) -> Result<(), Stop> {
     let invariants = world.system().operator.invariants.iter();
-    let timeout = if table.is_atomic { world.system().limits.recovery } else { CATCH_UP_TIME };
+    let timeout = if table.atomic == Some(false) { CATCH_UP_TIME } else { world.system().limits.recovery };
     for invariant in invariants.filter(|invariant| invariant.properties.contains(&Property::EqualAtRest)) {
         world.run_until(u64::MAX, &|world| !world.invariant_queries().any_pending())?;
         let last_attempt = world.retry_for(timeout, |world, _| {
@@ -64,12 +64,17 @@ pub fn compare_before_retry(world: &mut World<'_>, table: &Admin) -> Result<(), 
         })?;
         // `reruns` has dealt with a node that does not answer.
         let Err(Some(outputs)) = last_attempt else { continue };
-        if !table.is_atomic {
-            world.record_gap(CoverageGap::DifferedUntilRetry.with(&[&invariant.name, &table.name]));
-            continue;
+        match table.atomic {
+            Some(true) => {
+                let is_at_rest = true;
+                outputs.into_iter().for_each(|output| world.record_invariant_output(invariant, output, is_at_rest));
+            }
+            Some(false) => world.record_gap(CoverageGap::DifferedUntilRetry.with(&[&invariant.name, &table.name])),
+            None => {
+                let key = format!("admin.{}.atomic", table.name);
+                world.obligations().ask(Question::Differed.with(&[&key, &invariant.name]));
+            }
         }
-        let is_at_rest = true;
-        outputs.into_iter().for_each(|output| world.record_invariant_output(invariant, output, is_at_rest));
     }
     // This stops the run if the checker reported a violation.
     world.run_for(Nanos::ZERO)

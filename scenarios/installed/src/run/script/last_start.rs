@@ -4,6 +4,7 @@
 //! so it does not affect a run that fails one of them.
 
 use harness::plan::Nanos;
+use machine::cluster::HostId;
 
 use super::{
     recovery::report_no_recovery,
@@ -73,9 +74,19 @@ pub fn watch_servers(world: &mut World<'_>) -> Result<(), Stop> {
 
     for node in world.machines().members() {
         require_still_ready(world, node)?;
+        await_crash_handler(world, node)?;
     }
     world.report_late_crash();
     world.flush_partial_lines()
+}
+
+/// Gives a handler of a crash signal the `recovery` timeout to return. Only then does it count as hanging.
+fn await_crash_handler(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+    let deadline_ns = world.deadline_after(world.system().limits.recovery);
+    while world.now_ns() < deadline_ns && world.cluster().has_stuck_crash_handler(node as HostId) {
+        world.run_for(Nanos::secs(1))?;
+    }
+    Ok(())
 }
 
 /// The number of times that a node's server exited by itself, and was restarted as its `restart` key allows.
@@ -116,6 +127,6 @@ fn require_still_ready(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
 
     let deadline_ns = world.deadline_after(world.system().limits.recovery);
     let Err(reason) = wait_until_ready(world, node, deadline_ns)? else { return Ok(()) };
-    let frozen = NoRecovery::not_ready_after_last_start(reason.error.frozen_summary());
+    let frozen = NoRecovery::not_ready_after_last_start(reason.error.frozen_summary(&world.core().mask));
     report_no_recovery(world, node, format!("soon after its last start: {reason}"), &frozen)
 }

@@ -120,7 +120,8 @@ impl LossTracker {
         }
         // A surviving shard does not replicate the lost one.
         let has_replica = survivor.is_some_and(|node| world.system().nodes[node].stores != StoredData::Part);
-        world.notify_workloads(Notification::Loss { has_copy: has_replica || self.remembered.is_some() });
+        let has_copy = has_replica || self.remembered.is_some();
+        world.notify_workloads(Notification::Loss { has_copy, unstated_in: must_keep.unstated_in.as_deref() });
         self.previously_kept = Some(must_keep.clone());
 
         let other_nodes: Vec<usize> = world.machines().nodes().filter(|node| Some(*node) != survivor).collect();

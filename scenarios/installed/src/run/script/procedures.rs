@@ -295,7 +295,7 @@ fn apply_action(
             let keys = dump_keys(world, procedure, nodes)?;
             let reads = loss::read_data_to_keep(world, &procedure.table.name, nodes)?;
             procedure.losses.has_full_backup = world.machines().data_nodes().iter().all(|node| nodes.contains(node));
-            procedure.losses.remembered = Some(RetainedData { keys, reads, adds_keys: false });
+            procedure.losses.remembered = Some(RetainedData { keys, reads, ..RetainedData::default() });
         }
         ProcedureAction::Wait(duration) => world.run_for(*duration)?,
         ProcedureAction::Admin(table_index) => call_nested_table(world, procedure, *table_index, nodes)?,
@@ -466,7 +466,7 @@ fn prepare_for_loss(
 
     let preferred_survivor =
         if survivors.contains(&procedure.target) { Some(procedure.target) } else { survivors.first().copied() };
-    let (must_keep, source_node) = match (&procedure.losses.remembered, preferred_survivor) {
+    let (mut must_keep, source_node) = match (&procedure.losses.remembered, preferred_survivor) {
         (Some(remembered), _) => (remembered.clone(), None),
         (None, Some(survivor)) => {
             let keys = dump_keys(world, procedure, &[survivor])?;
@@ -476,11 +476,12 @@ fn prepare_for_loss(
             } else {
                 Vec::new()
             };
-            (RetainedData { keys, reads, adds_keys: false }, Some(survivor))
+            (RetainedData { keys, reads, ..RetainedData::default() }, Some(survivor))
         }
         (None, None) => (RetainedData::default(), None),
     };
 
+    must_keep.unstated_in = may_lose.is_none().then(|| procedure.table.name.clone());
     procedure.losses.stale_nodes.extend(survivors.iter().filter(|node| Some(**node) != source_node));
     procedure.losses.excuse_loss(world, &procedure.table.name, procedure.target, must_keep, source_node)
 }

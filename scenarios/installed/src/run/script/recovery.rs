@@ -5,7 +5,7 @@ use harness::event::Text;
 use super::{fault_phase::retry_failed_commands, invariants, server_recovery::await_servers, start::check_ready};
 use crate::{
     facts::{Fact, excuse::Excused, frozen::NoRecovery},
-    log_tail::{file_clause, fingerprint_clauses, stable_cause},
+    log_tail::{file_clause, stable_cause},
     run::{
         core::Stop,
         parts::{disks::PreparedDisks, missing_files},
@@ -99,12 +99,12 @@ pub fn report_no_recovery<T>(
     mut message: String,
     frozen: &NoRecovery,
 ) -> Result<T, Stop> {
+    let mask = &world.core().mask;
+    let frozen = frozen.map_texts(|text| mask.with_stand_ins(text));
     // `site` becomes part of the fingerprint. If the server has exited, its log tail tells this failure apart from
     // others.
     let site_details = match world.logs().last_error_line(node) {
-        Some(log_tail) if !world.servers().is_running(node) => {
-            fingerprint_clauses(&log_tail) + &crate::log_tail::message_clause(&log_tail)
-        }
+        Some(log_tail) if !world.servers().is_running(node) => mask.clauses(&log_tail),
         _ => file_clause(&frozen.reason),
     };
     let site = format!("{}: {}{site_details}", world.core().machine_kind(node), stable_cause(&frozen.reason));

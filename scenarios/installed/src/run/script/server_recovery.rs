@@ -61,7 +61,7 @@ fn find_unrecovered(world: &mut World<'_>) -> Result<Option<UnrecoveredServer>, 
                 Some(crashing) => (crashing, world.logs().with_log_tail(crashing, NotReady::Exited)),
                 None => (node, reason),
             };
-            let frozen = NoRecovery::not_ready(recovery, reason.error.frozen_summary());
+            let frozen = NoRecovery::not_ready(recovery, reason.error.frozen_summary(&world.core().mask));
             let message = format!("{recovery} after all faults had ended: {reason}");
             return Ok(Some(UnrecoveredServer { node, message, frozen, deadline_ns }));
         }

@@ -1,8 +1,9 @@
 //! Decides whether a run without a violation tested enough to count as a pass, and records what it could not check.
 
-use harness::{run::Failure, verdict::Class};
+use harness::{event::Header, run::Failure, verdict::Class};
 
 use crate::{
+    check::unstated::FinishedRun,
     run::{
         core::Stop,
         parts::{
@@ -20,12 +21,29 @@ pub fn require_sufficient_testing(world: &mut World<'_>) -> Result<(), Stop> {
     if !world.system().has_servers() {
         return Ok(());
     }
+    ask_about_unstated_guarantees(world);
+    if let Some(detail) = world.servers().undecided_handler() {
+        return Err(Stop::Failed(Failure {
+            class: Class::Inconclusive,
+            check: "signal-handler",
+            detail: detail.into(),
+        }));
+    }
     world.logs().require_log_files(world.core())?;
     world.require_awaited_functions()?;
     world.run_stage(Stage::Sufficiency)?;
     require_successful_operations(world)?;
     record_gaps(world);
     Ok(())
+}
+
+fn ask_about_unstated_guarantees(world: &mut World<'_>) {
+    let (plan, header) = (world.plan(), Header::new(world.machines().names().to_vec(), ""));
+    let checkers = world.recorder().tallies().into_iter().map(|tally| tally.check).collect();
+    let questions = world
+        .recorder()
+        .with_state(|ledger| FinishedRun { plan, header, events: ledger.history(), checkers }.questions());
+    questions.into_iter().for_each(|question| world.obligations().ask(question));
 }
 
 /// Stops the run as `unarmed` (neither a pass nor a violation) if nearly all calls of some client function failed while

@@ -296,6 +296,9 @@ fn retry_until_consistent(
             CheckAttempt::Consistent if is_undisturbed(world) => {
                 if has_anything_to_check {
                     world.record_fact(WHOLE_SYSTEM, Fact::Checked {});
+                } else if knobs::is_hand_written(world.plan()) {
+                    // A random plan also uses the step to wait for its servers.
+                    return Ok(Err(NoEffect::NothingToCheck));
                 }
                 return Ok(Ok(()));
             }

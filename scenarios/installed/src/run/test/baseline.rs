@@ -12,7 +12,10 @@ use std::{
     time::Duration,
 };
 
-use harness::{plan::Nanos, pool::interrupt};
+use harness::{
+    plan::Nanos,
+    pool::{disks, interrupt},
+};
 use machine::native::Confined;
 
 use super::compile;
@@ -54,6 +57,7 @@ pub struct NativeTest {
     project: PathBuf,
     /// The environment variables that the test receives in addition to those of this process.
     added_variables: Variables,
+    mask: secrets::Mask,
 }
 
 /// The exit status and the combined output of a shell command in the sandbox. The status is `None` if the command did
@@ -89,18 +93,21 @@ impl NativeTest {
             ..Confined::default()
         };
 
-        Ok(Self { test, commands, sandbox, project, added_variables: variables.split_off(inherited_count) })
+        let added_variables = variables.split_off(inherited_count);
+        Ok(Self { test, commands, sandbox, project, added_variables, mask: secrets::Mask::for_system(system) })
     }
 
     /// Runs the test, and returns the results that its test runner reported. The `bool` is true if each of the test's
     /// shell commands that started exited with status 0.
     pub fn run_and_report(&self) -> io::Result<(TestReport, bool)> {
-        let directory = tempfile::tempdir()?;
-        runners::prepare_results_directory(directory.path(), &self.commands)?;
+        // The results directory is writable by all users, so it needs a private parent.
+        let parent = disks::private_directory()?;
+        let directory = parent.path().join("results");
+        runners::prepare_results_directory(&directory, &self.commands)?;
         let lines: Vec<String> =
             self.commands.parts.iter().map(|part| format!("export PYTHONUNBUFFERED=1; {}", part.line)).collect();
-        let mut results = ResultCollector::new(&self.test, &self.commands);
-        let (outcomes, files) = self.run_lines(&lines, directory.path())?;
+        let mut results = ResultCollector::new(&self.test, &self.commands, &self.mask);
+        let (outcomes, files) = self.run_lines(&lines, &directory)?;
 
         for (part, outcome) in outcomes.iter().enumerate() {
             let Some((shell_status, output)) = outcome else { continue };
@@ -121,7 +128,7 @@ impl NativeTest {
 
     /// Runs one shell command in the test's sandbox and environment, without collecting results from a test runner.
     pub fn run_line(&self, line: &str) -> io::Result<StatusAndOutput> {
-        let directory = tempfile::tempdir()?;
+        let directory = disks::private_directory()?;
         let (mut outcomes, _) = self.run_lines(&[line.to_owned()], directory.path())?;
         Ok(outcomes.pop().flatten().unwrap_or_default())
     }

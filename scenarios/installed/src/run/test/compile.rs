@@ -43,7 +43,7 @@ use crate::{
     runners::{BuildTool, Runner, Selector, TestCommands, TestPart},
     spec::{
         Installed, SystemFile, knobs, project_files,
-        test::{self, EnvironmentMode, PROJECT, Test},
+        test::{self, PROJECT, Test},
     },
 };
 
@@ -69,10 +69,7 @@ const ERROR_TAIL_LINES: usize = 30;
 /// unless another run of the same Reenact command already did.
 pub fn commands(system: &SystemFile, test: &Test) -> Result<TestCommands, CompileError> {
     let (runner, subcommand_index) = Runner::detect(test);
-    let tool = match runner.tool {
-        Some(tool) if may_compile_on_host(test, subcommand_index) => tool,
-        _ => return Ok(TestCommands::single(Runner::instrumented_command(test))),
-    };
+    let Some(tool) = runner.tool else { return Ok(TestCommands::single(Runner::instrumented_command(test))) };
     let commands = Build::new(system, test, tool, subcommand_index).and_then(|build| build.load_or_compile());
     commands.map_err(|source| CompileError { command: test.command_line.clone(), source })
 }
@@ -87,19 +84,6 @@ pub fn commands_for_plan(plan: &Plan<Installed>, test: &Test) -> Result<TestComm
         }
     }
     Ok(commands)
-}
-
-/// Whether a Go or Rust test may be compiled on the host, instead of by the tool inside the simulation.
-///
-/// The answer is always yes, except for a `[test]` table in the format of release 0.5.0. Its saved plans must replay
-/// exactly, so only the commands that this release compiled on the host qualify: `go test`, and
-/// `cargo [+toolchain] test`.
-fn may_compile_on_host(test: &Test, subcommand_index: usize) -> bool {
-    if test.environment_mode != EnvironmentMode::Released {
-        return true;
-    }
-    test.command_words[subcommand_index] == "test"
-        && test.command_words[1..subcommand_index].iter().all(|word| word.starts_with('+'))
 }
 
 /// The compilation of one Go or Rust test on the host: the user's command, and the directories that it uses.
@@ -174,9 +158,6 @@ impl<'a> Build<'a> {
             let record = entry.with_path(&calls_directory)?.path();
             calls.push(RecordedCall::read(self, record, &command, &finished.files)?);
         }
-        if self.test.environment_mode == EnvironmentMode::Released {
-            return self.single_script(&calls).map(TestCommands::single);
-        }
 
         // Only a Go build has no cargo metadata.
         let mut commands = match cargo_metadata {
@@ -194,19 +175,6 @@ impl<'a> Build<'a> {
         };
         commands.parts.sort_by(|left, right| (&left.name, &left.line).cmp(&(&right.name, &right.line)));
         Ok(commands)
-    }
-
-    /// Returns one shell script that runs all of the recorded test programs in turn, and fails if any of them does. It
-    /// is for a `[test]` table in the format of release 0.5.0, which collects no results for single test cases.
-    fn single_script(&self, calls: &[RecordedCall]) -> Result<String, BuildError> {
-        let mut subshells: Vec<String> = calls.iter().map(|call| format!("({})", self.shell_line(call))).collect();
-        if subshells.is_empty() {
-            return Err(BuildError::NoTestProgram);
-        }
-        subshells.sort();
-        // Keep going after a failure, so that a known failure in one program does not hide those in the others.
-        let lines: String = subshells.iter().map(|subshell| format!("{subshell} || status=$?\n")).collect();
-        Ok(format!("status=0\n{lines}exit $status"))
     }
 
     /// Returns the shell command that repeats a recorded call of a test program. If the plan saved the user's shell

@@ -210,7 +210,7 @@ impl DataAccess for KeysWorkload {
         if kept.keys.as_ref().is_some_and(Vec::is_empty) && sufficiency::has_acknowledged_write(world) {
             world.record_gap(CoverageGap::KeptNothing.with(&[table]));
         }
-        if world.system().client.is_linearizable {
+        if world.system().client.is_linearizable() {
             world.record_fact(WHOLE_SYSTEM, Fact::HistoryEnded {});
         }
         Ok(())

@@ -111,7 +111,7 @@ impl Workload for OperationsWorkload {
             Notification::EmptyDisk(node) if context.core.system.nodes[node].stores != StoredData::Part => {
                 tracker.record_wiped_disk(node)
             }
-            Notification::Loss { has_copy } => tracker.allow_loss(has_copy),
+            Notification::Loss { has_copy: false, unstated_in } => tracker.allow_total_loss(context.core, unstated_in),
             _ => {}
         }
     }

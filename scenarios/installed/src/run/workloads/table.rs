@@ -11,10 +11,12 @@
 //! | `trial` | checks that each function succeeds before the first fault |
 //! | `loss` | reads the data that must survive a procedure that may lose writes |
 //! | `final_reads` | makes the final write and the final reads after the faults |
+//! | `late_duplicates` | idles after the final reads, and looks for a redelivery |
 //! | `lease` | checks that a lease can be renewed and released after the faults |
 //! | `sufficiency` | decides whether the workload tested enough for a pass to count |
 
 mod final_reads;
+mod late_duplicates;
 mod lease;
 mod loss;
 mod requests;

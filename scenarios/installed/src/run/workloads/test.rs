@@ -245,7 +245,7 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     world.flush_partial_lines()?;
     let (test_run, context) = world.state_with_context::<TestRun>();
     test_run.collect_results(context.core, context.programs, host);
-    if !has_finished && test_run.uses_runner_results() {
+    if !has_finished {
         stacks::collect_stacks(world, host)?;
     }
 
@@ -289,9 +289,7 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
     let mut running: Vec<ProgramId> = Vec::new();
     // The timeout counts from the start of the first programs.
     let mut deadline_ns = None;
-    // Do not extend the deadline for a `[test]` table that guesses its results from the output. Saved plans with such a
-    // table must still end at their recorded time.
-    let mut may_extend_deadline = world.state::<TestRun>().uses_runner_results() && !world.system().has_servers();
+    let mut may_extend_deadline = !world.system().has_servers();
     let mut delays_end_ns = Some(world.plan().knobs.get(knobs::DELAYS_END).0)
         .filter(|ns| *ns > 0 && world.system().standalone_test().is_some());
 

@@ -165,6 +165,16 @@ fn record_watched_messages(core: &mut Core<'_>) {
 /// Handles the programs' output, unsupported system calls, SDK lines, fatal signals and exits. Exits come last, so that
 /// their handlers see everything that the program reported before.
 fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
+    for (program, at_ns) in world.core.cluster.take_failed_exits() {
+        // Before a server is ready, its script may retry a helper that fails until a peer is there.
+        if let Some(Owner::Server(node)) = world.programs.owner(program)
+            && world.core.phase() > Phase::Start
+            && world.servers.is_serving(node)
+        {
+            world.logs.note_failed_exit(node, at_ns);
+        }
+    }
+
     let mut exits = Vec::new();
     for Event { at_ns, program, what } in world.core.cluster.take_events() {
         world.delays.record_until(&mut world.core, at_ns);

@@ -43,7 +43,7 @@ pub fn await_first_hit(world: &mut World<'_>, node: usize) {
 pub fn on_hit(world: &mut World<'_>, node: usize, number: u64) {
     let core = &mut world.core;
     let Some(point) = failpoints::current(core, node) else { return };
-    if failpoints::has_other_points(core, node, &point) {
+    if world.function_entries.has_own_points(node) || failpoints::has_other_points(core, node, &point) {
         return failpoints::record_shared_hit(core, node, &point);
     }
     if number == 1 {

@@ -316,7 +316,7 @@ fn apply_action(
         Action::Stall { lasting, .. } => {
             let until_ns = fault_end_ns(&mut world.core, *lasting);
             world.core.cluster.stall(node as HostId, until_ns);
-            world.faults.begin(&mut world.core, position, ActiveFault::DiskStall, *lasting);
+            world.faults.begin(&mut world.core, position, ActiveFault::DiskStall(node, until_ns), *lasting);
         }
         Action::Hold { lasting } => return Ok(hold_thread(world, position, node, *lasting)),
         Action::FailedCall {} => {

@@ -190,8 +190,9 @@ pub enum Notification<'h> {
     /// This node's disk was wiped.
     EmptyDisk(usize),
     /// An admin procedure, such as a restore, is about to lose writes, and is allowed to. `has_copy` says whether a
-    /// surviving replica or a backup still holds data.
-    Loss { has_copy: bool },
+    /// surviving replica or a backup still holds data. `unstated_in` is the admin table, unless its step sets
+    /// `may-lose`.
+    Loss { has_copy: bool, unstated_in: Option<&'h str> },
     /// A program made a system call that the simulator does not implement.
     MissingCall { host: usize, call: &'h str },
 }

@@ -3,13 +3,13 @@
 //! Programs rarely print a secret verbatim. They escape it, cut it off or print a slice of it, and fingerprints replace
 //! its digits. The mask recognises these forms too.
 
-use std::{cmp::Reverse, collections::BTreeSet, fs, path::Path};
+use std::{cmp::Reverse, collections::BTreeSet, fs, ops::Range, path::Path};
 
 use compose::Reference;
-use harness::{plan::written::SavedHashes, verdict::normal};
+use harness::verdict::normal;
 use serde::{Deserialize, Serialize};
 
-use super::Secret;
+use super::{Secret, fingerprints::STAND_INS, large_files::LargeFiles};
 use crate::spec::{SystemFile, container::MountSource, test::Shell};
 
 /// The text that replaces a secret. It is also the wildcard in a step's pattern and in a `known` entry, so masked text
@@ -19,8 +19,8 @@ const PLACEHOLDER: &str = "*";
 /// The directory in a container where Compose mounts secret files.
 pub const SECRETS_DIRECTORY: &str = "/run/secrets/";
 
-/// The maximum size of a secret file whose contents are masked. A larger file is unlikely to be a password or a key.
-const SECRET_FILE_BYTES_MAX: u64 = 16 * 1024;
+/// The maximum size of a secret file that is masked in all its spellings. Larger ones go to [`LargeFiles`].
+const SMALL_FILE_BYTES_MAX: usize = 16 * 1024;
 
 /// The minimum length of any text that is masked, even if its variable's name or its file marks it as a secret.
 const MASKED_LENGTH_MIN: usize = 3;
@@ -32,18 +32,17 @@ const UNDECLARED_BYTES_MIN: usize = 6;
 /// The minimum length at which the beginning of a secret is masked if it ends a line or a truncated text.
 const TRUNCATED_BYTES_MIN: usize = 5;
 
-/// A secret with letters, digits and at least this length counts as a generated token, which is too long to guess.
-const UNGUESSABLE_BYTES_MIN: usize = 20;
-
 /// Replaces a system's secrets with `*` in the output of its runs. It contains the secrets themselves.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Mask {
     /// The exact strings to mask, in all their spellings. The longest come first, because one may contain another.
-    texts: Vec<String>,
+    pub(super) texts: Vec<String>,
     /// The masked values of compose variables, each with the reference that stands for it in plans, longest first.
     references: Vec<(String, String)>,
     /// The secrets whose long substrings are masked too.
     secrets: Vec<Secret>,
+    #[serde(default)]
+    pub(super) large_files: LargeFiles,
 }
 
 impl Mask {
@@ -52,7 +51,8 @@ impl Mask {
     pub fn for_system(system: &SystemFile) -> Self {
         let references = super::find_references(&system.text, Path::new(&system.directory));
         let shell_secrets = system.shell().map(Shell::secrets).unwrap_or_default();
-        let file_secrets = read_secret_files(system);
+        let (file_secrets, large_files): (Vec<_>, Vec<_>) =
+            read_secret_files(system).into_iter().partition(|contents| contents.len() <= SMALL_FILE_BYTES_MAX);
         // The plan shows such a value anyway, like the password `postgres` for the image of that name.
         let is_public = |text: &str| system.text.contains(text);
 
@@ -62,6 +62,10 @@ impl Mask {
             .chain(file_secrets.iter().cloned().flat_map(with_digit_free_pieces))
             .chain(shell_secrets.iter().map(|secret| secret.value.clone()));
         let mut mask = Self::new(whole_values, &is_public);
+
+        let lines = large_files.iter().flat_map(|contents| contents.lines()).map(str::trim);
+        let lines = lines.filter(|line| line.len() >= MASKED_LENGTH_MIN && !is_public(line));
+        mask.large_files = LargeFiles::new(lines.map(str::to_owned).collect());
 
         let secret_variables = references
             .iter()
@@ -107,28 +111,15 @@ impl Mask {
         self.secrets.push(Secret { is_declared: is_declared && !value.contains("://"), value });
     }
 
-    /// Returns how much a plan of `system` may store of the hashes of written bytes. A program may write any value that
-    /// the plan withholds, in any encoding.
-    pub(crate) fn saved_hashes(&self, system: &SystemFile) -> SavedHashes {
-        let has_references = || !super::find_references(&system.text, Path::new(&system.directory)).is_empty();
-        if self.secrets.iter().any(|secret| secret.is_declared && is_guessable(&secret.value)) {
-            SavedHashes::Nothing
-        } else if !self.is_empty() || system.shell().is_some() || has_references() {
-            SavedHashes::ShortTotal
-        } else {
-            SavedHashes::All
-        }
-    }
-
     /// Whether the system has no secrets to mask.
     pub fn is_empty(&self) -> bool {
-        self.texts.is_empty()
+        self.texts.is_empty() && self.large_files.is_empty()
     }
 
     /// Whether `text` contains one of the exact strings that are masked. Unlike [`Self::hide`], this does not look for
     /// truncated secrets or other substrings.
     pub fn has_secret(&self, text: &str) -> bool {
-        self.texts.iter().any(|secret| text.contains(secret))
+        self.texts.iter().any(|secret| text.contains(secret)) || !self.large_files.parts_in(text).is_empty()
     }
 
     /// Replaces each masked value of a compose variable in `text` with a reference to that variable. Unlike `*`, a
@@ -139,26 +130,16 @@ impl Mask {
 
     /// Returns `text` with `*` in place of each secret, including secrets that were cut off and long substrings.
     pub fn hide(&self, text: &str) -> String {
-        let text = self.texts.iter().fold(text.to_owned(), |text, secret| text.replace(secret, PLACEHOLDER));
+        let secrets = self.texts.iter().map(String::as_str).chain(STAND_INS);
+        let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, PLACEHOLDER));
         let text: String = text.split_inclusive(['…', '\n']).map(|segment| self.hide_truncated(segment)).collect();
         self.hide_parts(&text)
     }
 
     /// Replaces the long substrings of secrets in `text` with `*`. Overlapping ones become a single `*`.
     fn hide_parts(&self, text: &str) -> String {
-        let mut parts: Vec<_> = self.secrets.iter().flat_map(|secret| secret.parts_in(text)).collect();
-        parts.sort_by_key(|part| part.start);
-
-        let mut masked = String::new();
-        let mut handled_until = 0;
-        for part in parts {
-            if part.start >= handled_until {
-                masked += &text[handled_until..part.start];
-                masked += PLACEHOLDER;
-            }
-            handled_until = handled_until.max(part.end);
-        }
-        masked + &text[handled_until..]
+        let parts = self.secrets.iter().flat_map(|secret| secret.parts_in(text));
+        replace_parts(text, parts.chain(self.large_files.parts_in(text)).collect(), PLACEHOLDER)
     }
 
     /// If `segment` ends with the beginning of a secret, apart from a final `…` or newline, replaces that beginning
@@ -183,10 +164,20 @@ impl Mask {
     }
 }
 
-/// Whether a secret may be a password that a person chose, as opposed to a generated token.
-fn is_guessable(secret: &str) -> bool {
-    let is_mixed = secret.contains(|c: char| c.is_ascii_digit()) && secret.contains(char::is_alphabetic);
-    secret.len() < UNGUESSABLE_BYTES_MIN || !is_mixed || secret.contains(' ')
+/// Replaces these byte ranges of `text`. Overlapping ones get a single replacement.
+pub(super) fn replace_parts(text: &str, mut parts: Vec<Range<usize>>, replacement: &str) -> String {
+    parts.sort_by_key(|part| part.start);
+
+    let mut masked = String::new();
+    let mut handled_until = 0;
+    for part in parts {
+        if part.start >= handled_until {
+            masked += &text[handled_until..part.start];
+            masked += replacement;
+        }
+        handled_until = handled_until.max(part.end);
+    }
+    masked + &text[handled_until..]
 }
 
 /// Returns the strings to mask for one compose variable. If its name marks it as a secret, these are the value and its
@@ -200,7 +191,7 @@ fn texts_to_mask(reference: &Reference) -> Vec<String> {
     if is_harmless { Vec::new() } else { vec![value] }
 }
 
-/// Returns the contents of the host files that the nodes mount under `/run/secrets`. Skips files that are large,
+/// Returns the contents of the host files that the nodes mount under `/run/secrets`. Skips files that are
 /// unreadable or not UTF-8.
 fn read_secret_files(system: &SystemFile) -> Vec<String> {
     if !system.text.contains(SECRETS_DIRECTORY) {
@@ -213,8 +204,9 @@ fn read_secret_files(system: &SystemFile) -> Vec<String> {
     for mount in mounts.filter(|mount| mount.target.starts_with(SECRETS_DIRECTORY)) {
         let MountSource::Path(path) = &mount.source else { continue };
         let path = Path::new(&system.directory).join(path);
-        let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() <= SECRET_FILE_BYTES_MAX);
-        if is_small && let Ok(contents) = fs::read_to_string(path) {
+        if path.is_file()
+            && let Ok(contents) = fs::read_to_string(path)
+        {
             secrets.push(contents);
         }
     }
@@ -231,7 +223,7 @@ fn with_digit_free_pieces(secret: String) -> Vec<String> {
 }
 
 /// Returns the password in a value such as `postgres://user:password@host/db`.
-pub(super) fn password_in_url(value: &str) -> Option<&str> {
+fn password_in_url(value: &str) -> Option<&str> {
     let (_scheme, rest) = value.split_once("://")?;
     let (credentials, _host) = rest.rsplit_once('@')?;
     let (_user, password) = credentials.split_once(':')?;

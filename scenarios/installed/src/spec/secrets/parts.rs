@@ -14,7 +14,7 @@ const PART_BYTES_MIN: usize = 8;
 
 /// The length from which any substring of a secret is masked, whatever it looks like. This applies only if a variable's
 /// name or a file's location marks the value as a secret.
-const LONG_PART_BYTES_MIN: usize = 12;
+pub(super) const LONG_PART_BYTES_MIN: usize = 12;
 
 /// The size of the consecutive chunks into which a secret is split for searching. Every substring of [`PART_BYTES_MIN`]
 /// bytes contains a whole chunk, so it is enough to find the chunks and extend each match.

@@ -8,7 +8,6 @@ use std::{env, fmt::Write as _, fs, path::Path};
 
 use harness::plan::{Field, Fields, PlanError, Spot, field::quoted};
 use rustix::process;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::harmless::may_record;
 use crate::spec::{
@@ -80,9 +79,6 @@ struct WithheldVariable {
     name: String,
     /// The length of the original value.
     bytes: usize,
-    /// A 16-bit hash of the original value, for detecting changes. It is absent if the name marks the variable as a
-    /// secret, which may differ between the members of a team.
-    hash: Option<String>,
 }
 
 impl Shell {
@@ -139,26 +135,22 @@ impl Shell {
         secrets
     }
 
-    /// Returns the name and the hash of each withheld variable that is not named like a secret.
-    pub fn withheld_hashes(&self) -> Vec<(&str, &str)> {
-        self.withheld.iter().filter_map(|variable| Some((variable.name.as_str(), variable.hash.as_deref()?))).collect()
-    }
-
-    /// Whether runs on this host give the withheld variable `name` a value with this `hash`.
-    pub fn inherits(&self, name: &str, hash: &str) -> bool {
-        self.withheld.iter().any(|variable| variable.name == name)
-            && env::var(name).is_ok_and(|value| short_hash(&value) == hash)
+    /// Returns the name of each withheld variable, and the outline of its value on this host. It skips those that are
+    /// named like a secret, which may differ between the members of a team.
+    pub fn setting_outlines(&self) -> Vec<(String, String)> {
+        let names = self.withheld.iter().map(|variable| &variable.name).filter(|name| !has_secret_word(name));
+        names.filter_map(|name| Some((name.clone(), compose::outline(&env::var(name).ok()?)))).collect()
     }
 
     /// Returns up to two warnings about the variables whose values the plan does not store. One lists those that are
-    /// not set on this host, and the other those whose length or hash differs from the recorded one.
+    /// not set on this host, and the other those whose length differs from the recorded one.
     pub fn changed_variable_messages(&self) -> Vec<String> {
         let mut missing = Vec::new();
         let mut different = Vec::new();
         for variable in &self.withheld {
             match env::var(&variable.name) {
                 Err(_) => missing.push(variable.name.as_str()),
-                Ok(value) if !variable.matches(&value) => different.push(variable.name.as_str()),
+                Ok(value) if value.len() != variable.bytes => different.push(variable.name.as_str()),
                 Ok(_) => {}
             }
         }
@@ -175,16 +167,11 @@ impl Shell {
 }
 
 impl WithheldVariable {
-    /// Parses one entry under `withheld` in `[shell]`, such as `EDITOR = { bytes = 3, hash = "1a2b" }`.
+    /// Parses one entry under `withheld` in `[shell]`, such as `EDITOR = { bytes = 3 }`.
     fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let fields = spot.fields("a withheld variable")?;
         let bytes = fields.required::<u64>("bytes", None)?.min(VARIABLE_BYTES_MAX) as usize;
-        Ok(Self { name: spot.key.to_owned(), bytes, hash: fields.optional("hash")? })
-    }
-
-    /// Whether `value` could be the original value: it has the recorded length, and the recorded hash if there is one.
-    fn matches(&self, value: &str) -> bool {
-        value.len() == self.bytes && self.hash.as_ref().is_none_or(|recorded| *recorded == short_hash(value))
+        Ok(Self { name: spot.key.to_owned(), bytes })
     }
 }
 
@@ -263,15 +250,14 @@ pub fn is_inherited(name: &str, is_standalone_test: bool) -> bool {
 }
 
 /// Appends one environment variable to the text of a `[shell]` table. It writes the value if that is safe to store.
-/// Otherwise it writes the length, and also a short hash unless the name marks the variable as a secret.
+/// Otherwise it writes the length. A hash would let anyone test guesses.
 fn write_variable(text: &mut String, name: &str, value: &str) -> std::fmt::Result {
     let is_bare_key = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let key = if is_bare_key { name.to_owned() } else { quoted(name) };
     if may_record(name, value) {
         return writeln!(text, "env.{key} = {}", quoted(value));
     }
-    let hash = if has_secret_word(name) { String::new() } else { format!(", hash = \"{}\"", short_hash(value)) };
-    writeln!(text, "withheld.{key} = {{ bytes = {}{hash} }}", value.len())
+    writeln!(text, "withheld.{key} = {{ bytes = {} }}", value.len())
 }
 
 /// Returns the text of a system file without its generated `[shell]` table, which can differ from one command to the
@@ -317,12 +303,6 @@ fn looks_like_token(value: &str) -> bool {
         && value.contains(char::is_alphabetic)
         && !value.contains(' ')
         && (value.contains("://") || has_only_long_parts())
-}
-
-/// Returns a 16-bit hash, as four hex digits, of an environment variable's value that the plan does not store. Replays
-/// use it to notice a changed value.
-fn short_hash(value: &str) -> String {
-    format!("{:04x}", xxh3_64(value.as_bytes()) as u16)
 }
 
 /// Looks up the login name for a user ID in the host's `/etc/passwd`. Falls back to `$USER`, because users from a

@@ -35,6 +35,7 @@ use crate::{
         settings::{Restart, StoredData},
         steps::{Action, StepKind},
         terms::{CoverageGap, ExcuseTerm, Need, ObligationKind},
+        test::Shell,
         workloads,
     },
 };
@@ -127,7 +128,12 @@ pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Te
             .any(|(row, _)| matches!(row, Row::Assertion(assertion, AssertionResult::Held) if assertion.name == value)),
         // The evidence does not record which kinds of state lines were compared, so any comparison counts.
         Some(Need::Lines) => evidence.count(&Row::Checked(SURVIVES.to_owned())) > 0,
-        Some(Need::Variable) if system.shell().is_some_and(|shell| shell.inherits(value, need.name(1))) => true,
+        Some(Need::Variable) => {
+            let inherited = system.shell().into_iter().flat_map(Shell::setting_outlines);
+            // Earlier releases stored a hash, for which any value counts.
+            let matches = |outline: &str| outline == need.name(1) || !compose::is_outline(need.name(1));
+            inherited.chain(secrets::setting_outlines(system)).any(|(name, outline)| name == value && matches(&outline))
+        }
         Some(_) => configuration_terms(plan).contains(need),
         // Any other term is an obligation, such as an upgrade that must happen. The evidence records those directly.
         None => evidence.count(&Row::Met(need.clone())) > 0 && !is_unobserved_failpoint(evidence, need),
@@ -265,8 +271,8 @@ fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
     terms.push(Need::Copies.with(&[&full_replica_count(system).to_string()]));
 
     // The inputs from outside the system file.
-    let variables = secrets::unchanged_setting_hashes(&system.text, Path::new(&system.directory));
-    terms.extend(variables.iter().map(|(name, hash)| Need::Variable.with(&[name, hash])));
+    let variables = secrets::setting_outlines(system);
+    terms.extend(variables.iter().map(|(name, outline)| Need::Variable.with(&[name, outline])));
     if system.paths.first.is_some() {
         terms.push(Need::Release.with(&["--path"]));
     }
@@ -281,7 +287,7 @@ fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
     if system.client.has_program() {
         terms.push(Need::Keys.into());
     }
-    if system.client.are_reads_fresh || system.client.is_linearizable {
+    if system.client.are_reads_fresh || system.client.is_linearizable() {
         terms.push(Need::FreshReads.into());
     }
     terms.extend(alarm_patterns(plan).map(|alarm| Need::Alarm.with(&[&alarm])));
@@ -297,6 +303,10 @@ fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
         for key in workloads::guarantee_keys(table.kind) {
             let value = settings.get(&format!("workload.{kind}.{key}")).map_or("default", String::as_str);
             terms.push(Need::Guarantee.with(&[kind, key, value]));
+            // The answer to a question about an unstated guarantee hides no failure that the plan had without it.
+            if value != "default" && ["linearizable", "no-redelivery"].contains(key) {
+                terms.push(Need::Guarantee.with(&[kind, key, "default"]));
+            }
         }
     }
     terms

@@ -36,16 +36,16 @@ const OPTION_VARIABLES: [(&[&str], &[&str]); 6] = [
 /// Returns a need for each variable that the failing test inherited, and that its runner or its source code reads.
 pub fn needs(system: &SystemFile, result: &Outcome) -> Vec<Term> {
     let Some(shell) = system.shell() else { return Vec::new() };
-    let mut unmentioned = shell.withheld_hashes();
+    let mut unmentioned = shell.setting_outlines();
     let words = system.test.iter().flat_map(|test| &test.command_words);
     let runs = |program: &&str| words.clone().any(|word| Path::new(word).ends_with(program));
     let patterns = OPTION_VARIABLES.iter().filter(|(programs, _)| programs.iter().any(runs)).flat_map(|(_, it)| *it);
     let is_option = |name: &str| patterns.clone().any(|pattern| wildcard::matches(pattern, name));
     let options = unmentioned.extract_if(.., |(name, _)| is_option(name));
-    let mut needs: Vec<Term> = options.map(|(name, hash)| Need::Variable.with(&[name, hash])).collect();
+    let mut needs: Vec<Term> = options.map(|(name, outline)| Need::Variable.with(&[&name, &outline])).collect();
     let mut search = |text: &str| {
         let mentioned = unmentioned.extract_if(.., |(name, _)| mentions(text, name));
-        needs.extend(mentioned.map(|(name, hash)| Need::Variable.with(&[name, hash])));
+        needs.extend(mentioned.map(|(name, outline)| Need::Variable.with(&[&name, &outline])));
     };
     for name in RunNotes::from_result(result).used {
         if name.starts_with(HERE) && !name.split('/').any(|part| FOREIGN_DIRECTORIES.contains(&part)) {

@@ -55,16 +55,6 @@ pub fn anchored_plans(plan: &Plan<Installed>, result: &Outcome) -> Vec<Candidate
     candidates
 }
 
-/// Returns a warning for the report if a shrunk plan still injects a fault at a fixed time, and not at an event.
-pub fn fixed_time_warning(plan: &Plan<Installed>, result: &Outcome) -> Option<String> {
-    let notes = RunNotes::from_result(result);
-    let (fault, _) = first_fixed_time_fault(plan, &notes)?;
-    let number = fault.position + 1;
-    Some(format!(
-        "step {number} waits for a time and not for an event, so it may miss the bug after a change of timing"
-    ))
-}
-
 /// Returns the first fault or admin step of the run that was scheduled for a fixed, nonzero time and hit a node. Also
 /// returns that node's index.
 fn first_fixed_time_fault<'n>(plan: &Plan<Installed>, notes: &'n RunNotes) -> Option<(&'n StepTiming, usize)> {

@@ -112,10 +112,17 @@ impl Writer<'_> {
         [
             format!("[client]\n{setup}{form}keys = 6\nevery = '250ms'\n"),
             only(features.has_dump, &format!("dump = '{}'\n", self.slow("./keeper dump $NODE", "0.3"))),
-            only(features.is_linearizable, "linearizable = true\n"),
+            self.consistency(),
             only(self.stream.ratio(1, 6), "count = 2\n"),
         ]
         .concat()
+    }
+
+    /// Only a single machine gives no reason to ask about stale reads.
+    fn consistency(&self) -> String {
+        let features = self.features;
+        let has_replicas = features.machines > 1 || features.admins.contains(&Admin::Grow);
+        only(features.is_linearizable || has_replicas, &format!("linearizable = {}\n", features.is_linearizable))
     }
 
     fn workload(&mut self, kind: &str) -> String {
@@ -130,8 +137,8 @@ impl Writer<'_> {
                 let levels = ["read-committed", "snapshot-isolation", "serializable", "strict-serializable"];
                 format!("isolation = '{}'\nclients = 2\n", pick(self.stream, &levels))
             }
-            "queue" => only(self.stream.ratio(1, 2), "once = true\n"),
-            "set" | "counter" => only(self.features.is_linearizable, "linearizable = true\n"),
+            "queue" => format!("once = {}\n", self.stream.ratio(1, 2)),
+            "set" | "counter" => self.consistency(),
             "lease" => format!("ttl = '{}s'\ntokens = {}\n", self.ttl(), self.stream.ratio(2, 3)),
             _ => String::new(),
         };
@@ -182,7 +189,7 @@ impl Writer<'_> {
             only(self.stream.ratio(3, 4), &step("remember", "")),
             run("backup $NODE > /tmp/backup", ""),
             only(self.stream.ratio(2, 3), &step("wait", "for = '400ms'")),
-            step("wipe", "node = 'all'"),
+            step("wipe", "node = 'all', may-lose = true"),
             step("start", "node = 'all'"),
             run("restore $NODE \"$(cat /tmp/backup)\" && echo $NODE > /tmp/leader", ""),
             run("catch-up $NODE", ", node = 'all'"),
@@ -193,7 +200,7 @@ impl Writer<'_> {
         let promotions = [run("promote $NODE", ""), step("restart", "env = { PROMOTE = 'yes' }")];
         vec![
             self.catch_up(),
-            step(pick(self.stream, &["lose", "wipe"]), "node = 'others'"),
+            step(pick(self.stream, &["lose", "wipe"]), "node = 'others', may-lose = true"),
             promotions[self.stream.below(2) as usize].clone(),
             step("run", "command = 'echo $NODE > /tmp/leader'"),
             step("start", "node = 'others'"),

@@ -17,7 +17,7 @@ use crate::{
 ///
 /// A smaller campaign may miss one by chance. A kind of step appears in half of the plans, and may take effect in only
 /// a tenth of those. With 200 runs, one campaign in 30,000 misses such a step.
-pub const RUNS_MIN: u64 = 200;
+pub const RUNS_MIN: u64 = crate::obligations::CAMPAIGN_RUNS;
 
 /// A gap in a campaign's coverage: a step kind, fault, plan setting (knob), failpoint, checker or client operation that
 /// no run reached.

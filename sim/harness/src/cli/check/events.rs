@@ -8,6 +8,7 @@ use std::io::BufRead;
 
 use crate::{
     any::{AnySystem, CheckedFile},
+    check::Tally,
     cli::{
         check::{Args, escape_controls},
         output,
@@ -22,14 +23,23 @@ use crate::{
 /// name to print.
 pub fn check_events(system: &AnySystem, name: &str, file: &mut dyn BufRead, args: &Args) -> anyhow::Result<u8> {
     let refused = |error: FileError| Refused(format!("{name}: {}", escape_controls(error)));
-    let CheckedFile { version, nodes, events, tallies, violations } =
+    let CheckedFile { version, nodes, events, tallies, partial, violations } =
         system.typed.check_events(file, &args.without_check)?.map_err(refused)?;
     if version != VERSION {
         output::hint(&format!("{name} has version {version} of the format; Reenact now writes {VERSION}"));
     }
 
-    let reached = tallies.iter().filter(|tally| tally.reached > 0).count();
-    let mut text = format!("{name}: {events} events; {reached} of {} checkers had something to check\n", tallies.len());
+    let has_reported = |tally: &Tally| violations.iter().any(|violation| violation.check == tally.check);
+    let (active, idle): (Vec<_>, Vec<_>) = tallies.iter().partition(|tally| tally.reached > 0 || has_reported(tally));
+    let mut text =
+        format!("{name}: {events} events; {} of {} checkers had something to check\n", active.len(), tallies.len());
+    let in_part = active.into_iter().filter(|tally| partial.contains(&&*tally.check)).collect();
+    for (label, listed) in [("not checked", idle), ("checked in part, without the plan", in_part)] {
+        let names: Vec<&str> = listed.iter().map(|tally| &*tally.check).collect();
+        if !names.is_empty() {
+            text.push_str(&format!("  {label}: {}\n", names.join(", ")));
+        }
+    }
     if args.all {
         for tally in tallies.iter() {
             text.push_str(&format!(

@@ -127,6 +127,14 @@ fn report_workload(name: &str, kind: Kind, report: &Report, recorded: &Recorded,
     let (status, result) = match (report.anomalies.is_empty(), report.judged) {
         (false, _) => (exit::VIOLATION, format!("not {guarantee}")),
         (true, 0) => (exit::NOTHING, "nothing to check: no read has a result that depends on a write".to_owned()),
+        // Jepsen's bank workload has no final read, and its checker compares only the totals.
+        (true, _) if report.lacks_final_read => {
+            (exit::PASSED, "valid totals, but without a final read a lost transfer cannot show".to_owned())
+        }
+        (true, _) if report.lacks_first_read => (
+            exit::VOID,
+            "not decided: the final read needs a read before the first transfer to compare with".to_owned(),
+        ),
         (true, _) => (exit::PASSED, guarantee.to_owned()),
     };
 

@@ -12,7 +12,7 @@ use crate::{
     pool::{Pool, interrupt},
     questions::{
         regression_plan::RegressionPlan,
-        regression_test::{measure, trial::FIX_SEEDS},
+        regression_test::{SEEDS_GRANTED, measure},
     },
 };
 
@@ -64,7 +64,8 @@ impl OldBuild {
         let rerun = Experiment::for_report(&Pool { confirm_failures: true, ..pool }).one(own.with_seed(saved.seed))?;
         let failure = rerun.map(|rerun| rerun.done.result).filter(|result| own.is_reproduced_by(&result.verdict));
         let Some(failure) = failure else { return Ok(None) };
-        let measured = measure::measure(pool, &self.plan, &failure, Vec::new(), runs.unwrap_or(FIX_SEEDS as usize))?;
+        let measured =
+            measure::measure(pool, &self.plan, &failure, Vec::new(), runs.unwrap_or(SEEDS_GRANTED as usize))?;
         Ok(measured.map(|measured| measured.test).filter(|_| !interrupt::happened()))
     }
 }

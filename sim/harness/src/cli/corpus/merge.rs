@@ -34,7 +34,7 @@ use crate::{
         exit_status::{Assessment, Assessor},
         failure_text, save,
     },
-    cli::{input, output},
+    cli::{fuzz::baseline::Baseline, input, output},
     error::Refused,
     exit, obligations,
 };
@@ -125,9 +125,14 @@ fn report_status(corpus: &Corpus, other_violations: u64, args: &Args) -> anyhow:
         }
         _ => Some(Vec::new()),
     };
+    let missing = missing_shards::find(corpus)?;
+    let is_random = overview.summary.as_ref().is_some_and(|summary| summary.campaign.expects_full_coverage(system));
+    let baseline = if is_random && missing.is_empty() { Baseline::open_default(system)? } else { Baseline::Ignore };
+    let rarer_facts = baseline.rarer_facts(&totals);
     let assessment = Assessor::new(system, &totals)
         .with_gaps(gaps.as_deref())
-        .with_other_failures(overview.open_violations() + other_violations)
+        .with_search(is_random && system.needs_system_file)
+        .with_other_failures(overview.open_violations() + other_violations + rarer_facts.len() as u64)
         .assess();
 
     let mut lines = crate::explored::summary_lines(&totals.explored());
@@ -136,12 +141,12 @@ fn report_status(corpus: &Corpus, other_violations: u64, args: &Args) -> anyhow:
     let mut reasons: Vec<String> = assessment.lines().lines().map(str::to_owned).collect();
     reasons.retain(|reason| !lines.contains(reason));
     lines.extend(reasons);
+    lines.extend(rarer_facts.into_iter().map(|(_, message)| message));
     output::print(&failure_text::summary_lines(&lines, ""));
     if !overview.failures.is_empty() {
         output::print(&format!("failures: {}\n", overview.format_counts()));
     }
 
-    let missing = missing_shards::find(corpus)?;
     output::print(&missing_shards::line(&missing));
     if !args.partial && !missing.is_empty() {
         output::print("the merge proves nothing without these shards; run them and merge again, or pass --partial\n");

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::source::PlanSource;
 use crate::{
+    any::AnySystem,
     campaign::{coverage::Totals, overwrite::OutputKind, save, shard::Shard},
     error::Refused,
     fact_shares::{FactShares, RUNS_MIN},
@@ -32,7 +33,7 @@ pub(super) struct BaselineArgs {
 }
 
 /// Says what a campaign does with the baseline file, which records how often runs report each kind of event.
-pub(super) enum Baseline {
+pub(in crate::cli) enum Baseline {
     /// No baseline applies.
     Ignore,
     /// The campaign fails if a kind of event is much rarer than in these counts.
@@ -44,7 +45,7 @@ pub(super) enum Baseline {
 impl BaselineArgs {
     /// Decides what the campaign does with the baseline file, which records how often runs report each kind of event:
     /// compare with it, update it, or ignore it. For a comparison, this reads the file. A shard ignores it, because its
-    /// seeds may cover only some kinds of plans.
+    /// seeds may cover only some kinds of plans, so `corpus merge` compares them all.
     pub(super) fn open(&self, source: &PlanSource, shard: Shard) -> Result<Baseline, Refused> {
         let system = source.tested.system;
         let is_explicit = self.baseline.is_some();
@@ -59,31 +60,44 @@ impl BaselineArgs {
             return Ok(Baseline::Update(path.to_owned()));
         }
 
-        let default_applies =
-            path.exists() && source.is_random() && !is_focused && shard.count == 1 && !system.needs_system_file;
-        if !is_explicit && !default_applies {
-            return Ok(Baseline::Ignore);
-        }
-
-        let unusable = |reason: String| {
-            Refused(format!("cannot use the baseline {}: {reason}\nwrite it with --update-baseline", path.display()))
-        };
-        let text = text_files::read(path).map_err(|error| unusable(error.to_string()))?;
-        let (system_name, shares) = FactShares::parse(&text).map_err(unusable)?;
-        if system_name == system.name {
+        if is_explicit {
+            let (system_name, shares) = read(path)?;
+            if system_name != system.name {
+                return Err(unusable(path, format!("it belongs to the system `{system_name}`")));
+            }
             Ok(Baseline::Compare(shares))
-        } else if is_explicit {
-            Err(unusable(format!("it belongs to the system `{system_name}`")))
+        } else if source.is_random() && !is_focused && shard.count == 1 {
+            Baseline::open_default(system)
         } else {
             Ok(Baseline::Ignore)
         }
     }
 }
 
+/// Returns the name of a baseline's system, and its counts.
+fn read(path: &Path) -> Result<(String, FactShares), Refused> {
+    let text = text_files::read(path).map_err(|error| unusable(path, error.to_string()))?;
+    FactShares::parse(&text).map_err(|reason| unusable(path, reason))
+}
+
+fn unusable(path: &Path, reason: String) -> Refused {
+    Refused(format!("cannot use the baseline {}: {reason}\nwrite it with --update-baseline", path.display()))
+}
+
 impl Baseline {
+    /// Returns the baseline for a whole campaign of random plans: the default file, if it belongs to `system`.
+    pub(in crate::cli) fn open_default(system: &AnySystem) -> Result<Self, Refused> {
+        let path = Path::new(DEFAULT_BASELINE_FILE);
+        if system.needs_system_file || !path.exists() {
+            return Ok(Self::Ignore);
+        }
+        let (system_name, shares) = read(path)?;
+        Ok(if system_name == system.name { Self::Compare(shares) } else { Self::Ignore })
+    }
+
     /// Returns the name of each kind of fact (reported event) that vanished or became much rarer than in the baseline,
     /// with a message for the user. The list is empty unless the campaign compares with a baseline.
-    pub(super) fn rarer_facts(&self, totals: &Totals) -> Vec<(String, String)> {
+    pub(in crate::cli) fn rarer_facts(&self, totals: &Totals) -> Vec<(String, String)> {
         match self {
             Self::Compare(baseline) => passing_run_shares(totals).rarer_than(baseline),
             Self::Ignore | Self::Update(_) => Vec::new(),

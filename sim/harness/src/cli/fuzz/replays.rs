@@ -12,18 +12,16 @@ use crate::{
     campaign::corpus::{
         failure::{CorpusFailure, Replay, ReplayResult},
         reader::Reader,
-        status::Overview,
     },
     cli::output::progress,
     experiment::{Experiment, Rerun},
     known,
     pool::{FinishedJob, interrupt},
     questions::{
-        fix_confidence::RESOLVED_THRESHOLD,
         regression_plan::RegressionPlan,
         regression_test::{
             RegressionTest, fails_in_setup,
-            trial::{self, Conclusion, Goal, Trial},
+            trial::{self, Conclusion, Trial},
         },
     },
     verdict::Class,
@@ -146,26 +144,17 @@ impl Replayer<'_> {
         Ok(progress.iter().map(|progress| progress.result.unwrap_or(ReplayResult::Unknown)).collect())
     }
 
-    /// Runs the regression test of each failure whose own seeds passed or missed a step. To bound the cost, one pass is
-    /// enough for a failure that earlier campaigns have resolved.
+    /// Runs the regression test of each failure whose own seeds passed or missed a step.
     fn run_regression_tests(
         &mut self,
         failures: &[CorpusFailure],
         progress: &mut [ReplayProgress],
     ) -> anyhow::Result<()> {
         let campaign = self.campaign;
-        let classified = Overview::read(&campaign.corpus, &mut Reader::read_only())?.failures;
-        let is_resolved = |failure: &CorpusFailure| {
-            failure.record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::Gone)
-                && classified
-                    .iter()
-                    .any(|it| it.failure.dir == failure.dir && it.sightings.luck() <= RESOLVED_THRESHOLD)
-        };
-
         let (mut indexes, mut trials) = (Vec::new(), Vec::new());
         for (index, (failure, progress)) in failures.iter().zip(&mut *progress).enumerate() {
             let needs_test = match progress.result {
-                Some(result) => result == ReplayResult::Gone && !is_resolved(failure),
+                Some(result) => result == ReplayResult::Gone,
                 None => progress.has_missed_step,
             };
             let Some(plan) = failure.smallest_plan().filter(|_| needs_test) else { continue };
@@ -176,7 +165,7 @@ impl Replayer<'_> {
                         test.follow_replaced_event(campaign.pool)?;
                     }
                     indexes.push(index);
-                    trials.push(Trial::new(test, Goal::Regression));
+                    trials.push(Trial::new(test));
                 }
                 Err(reason) => {
                     progress.result = None;

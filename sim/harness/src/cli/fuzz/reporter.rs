@@ -24,7 +24,7 @@ use crate::{
         shard::Shard,
     },
     cli::output::{self, brief, coverage, progress, terminal},
-    exit, known,
+    exit, known, limits,
     obligations::Obligation,
     pool::FinishedJob,
     report::blame,
@@ -325,11 +325,15 @@ impl FinalReport<'_> {
                 reason,
                 InconclusiveReason::NoPass | InconclusiveReason::NothingChecked | InconclusiveReason::FileChanged(_)
             ) || matches!(reason, InconclusiveReason::NeverReached(gap) if !gap.is_unexpected())
+                || reason.needs_own_line()
             {
                 text.push_str(&format!("{}\n", reason.line()));
             }
         }
         text.push_str(&self.rarer_fact_lines());
+        if self.status == exit::PASSED {
+            text.push_str(&limits::line(&totals.limits()));
+        }
 
         if !self.overview.failures.is_empty() {
             text.push_str(&format!("\nfailures: {}\n", self.overview.format_counts()));

@@ -153,7 +153,7 @@ impl PlanSource {
 
     /// Returns the `--plan` files that record a violation, with their original seeds.
     pub fn plans_with_recorded_failure(&self) -> Vec<&AnyPlan> {
-        let with_failure = self.regressions.iter().filter(|regression| regression.failure.is_some());
+        let with_failure = self.regressions.iter().filter(|regression| regression.has_recorded_failure());
         with_failure.map(|regression| &regression.plan).collect()
     }
 

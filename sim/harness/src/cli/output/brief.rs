@@ -6,7 +6,7 @@ use crate::{
     campaign::coverage::Totals,
     cli::output::coverage,
     evidence::{Ending, Evidence, Row, Term},
-    explored,
+    explored, limits,
     obligations::{self, Obligation, ObligationState},
     text::{counted, inline},
     verdict::Class,
@@ -25,7 +25,9 @@ pub(crate) fn passing_summary(system: &AnySystem, totals: &Totals, obligations: 
         text += "\n";
     }
     text += &notice_lines(system, &totals.evidence);
-    text + &not_checked_lines(system, &totals.evidence) + &not_tested_line(totals, obligations)
+    text + &not_checked_lines(system, &totals.evidence)
+        + &not_tested_line(totals, obligations)
+        + &limits::line(&totals.limits())
 }
 
 /// Returns the line for one distinct failure at the end of the output. `frequency` says how often it occurred, and

@@ -68,8 +68,9 @@ pub(crate) fn explanation(result: &Outcome) -> Option<Value> {
 /// Returns the `evidence` object of `--json` for one or more runs. It counts what they checked and left unchecked, the
 /// events that relaxed a checker, their assertions, and their client operations.
 pub(crate) fn evidence(evidence: &Evidence) -> Value {
-    let mut lists =
-        BTreeMap::from(["met", "lacking", "against", "gaps", "excuses", "notices"].map(|name| (name, Vec::new())));
+    let mut lists = BTreeMap::from(
+        ["met", "lacking", "against", "gaps", "excuses", "notices", "unstated"].map(|name| (name, Vec::new())),
+    );
     let mut checked = BTreeMap::new();
     let mut known = BTreeMap::new();
     for (row, count) in evidence.rows() {
@@ -81,6 +82,7 @@ pub(crate) fn evidence(evidence: &Evidence) -> Value {
             Row::Gap(term) => add("gaps", json!({ "term": term, "count": count })),
             Row::Excuse(term) => add("excuses", json!({ "term": term, "count": count })),
             Row::Notice(term) => add("notices", json!({ "term": term, "count": count })),
+            Row::Unstated(term) => add("unstated", json!({ "term": term, "key": term.name(0), "count": count })),
             Row::Checked(check) => {
                 checked.insert(check, count);
             }
@@ -106,6 +108,7 @@ pub(crate) fn evidence(evidence: &Evidence) -> Value {
     let mut object = json!(lists);
     object["checked"] = json!(checked);
     object["known"] = json!(known);
+    object["limits"] = json!(crate::limits::recorded(evidence));
     object["assertions"] = assertions.collect();
     object["operations"] = json!({
         "succeeded": operations(Ending::Succeeded),

@@ -6,7 +6,10 @@ use super::{Args, steps};
 use crate::{
     any::{AnyPlan, Depth},
     called,
-    campaign::failure_text,
+    campaign::{
+        exit_status::{InconclusiveReason, unstated_guarantees},
+        failure_text,
+    },
     cli::output,
     known,
     obligations::{self, Obligation},
@@ -81,6 +84,7 @@ impl ReplayedRun<'_> {
         // A single plan exercises little of the system file, so list only the parts that no run could exercise.
         summary
             .extend(obligations::impossible(&obligations::from_evidence(plan.system, evidence)).map(Obligation::line));
+        summary.extend(unstated_guarantees(plan.system, evidence).iter().map(InconclusiveReason::line));
         text.push_str(&failure_text::summary_lines(&summary, "  "));
         if known::accepts(&plan.body.known_failures, plan, &done.result) {
             text.push_str("  this is a known failure\n");

@@ -15,8 +15,8 @@ use crate::{
     experiment::Experiment,
     pool::{FinishedJob, Pool, interrupt},
     questions::regression_test::{
-        RegressionTest, WEAK_TEST_REMEDY, fails_in_setup,
-        trial::{self, Conclusion, Goal, Trial},
+        EXACT_TIME_PROBLEM, RegressionTest, WEAK_TEST_REMEDY, fails_in_setup,
+        trial::{self, Conclusion, Trial},
     },
     text::{counted, inline},
     verdict::Class,
@@ -57,7 +57,7 @@ pub fn run_all(args: &Args, pool: Pool, pending: Vec<Pending>) -> io::Result<BTr
         for Pending { position, mut test, has_missed_step } in group {
             let note = if has_missed_step { test.follow_replaced_event(pool)? } else { None };
             reports.push((position, SeedRuns::new(&test.regression, pool, args.json), note.unwrap_or_default()));
-            trials.push(Trial::new(test, Goal::Regression));
+            trials.push(Trial::new(test));
         }
         trial::run_all(
             &mut Experiment::for_report(&pool),
@@ -155,6 +155,9 @@ fn weakness_line(test: &RegressionTest, passes: u64) -> String {
         let remedy = "`shrink` it on a build that has the bug";
         return format!("the plan may be too weak, because it has no failure rate or was edited; {remedy}{key}\n");
     };
+    if test.needs_exact_time() {
+        return format!("the plan is too weak: {EXACT_TIME_PROBLEM}{key}\n");
+    }
     if passes >= test.passes_needed() {
         return "the test proves nothing, because a run at another event timed out; raise --run-timeout\n".to_owned();
     }

@@ -16,8 +16,10 @@ use crate::{
         output::{self, progress},
         seeds::Seeds,
     },
+    exit,
     experiment::{Experiment, stop_if},
     known,
+    limits::{self, Limit},
     pool::{FinishedJob, Pool},
     questions::{
         blame,
@@ -186,6 +188,18 @@ impl SeedRuns {
         Assessor::new(self.regression.plan.system, &self.totals).assess()
     }
 
+    /// Returns the line that names the limits of these runs, if they pass.
+    pub fn limits_line(&self) -> String {
+        if self.assess().status != exit::PASSED {
+            return String::new();
+        }
+        let mut limits = self.totals.limits();
+        if self.regression.has_recorded_failure() {
+            limits.insert(Limit::WeakenedChecks);
+        }
+        limits::line(&limits)
+    }
+
     /// Prints the failure with the lowest seed, and how many seeds failed or proved nothing.
     ///
     /// If no seed failed and `show_inconclusive` is set, it prints the first inconclusive run instead. That run is
@@ -223,7 +237,7 @@ impl SeedRuns {
             text += &format!("{known} of {runs} seeds have the known failure {}\n", inline(fingerprint));
             text += &known::note_lines(&self.regression.plan.body.known_failures, fingerprint);
         }
-        output::print(&(text + &self.assess().lines()));
+        output::print(&(text + &self.assess().lines() + &self.limits_line()));
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ use crate::{
         test::TestConclusion,
     },
     evidence::Row,
-    exit, known,
+    exit, known, limits,
     obligations::ObligationState,
     pool::interrupt,
     report::{blame, cause},
@@ -128,14 +128,16 @@ fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
         let unmet = summary.obligations.iter().filter(|obligation| obligation.state != ObligationState::Met);
         text.extend(unmet.map(|obligation| obligation.line() + "\n"));
     }
-    let never_met = summary
-        .assessment
-        .inconclusive_reasons
-        .iter()
-        .filter(|reason| matches!(reason, InconclusiveReason::NeverHeld(_) | InconclusiveReason::NeverReached(_)));
+    let never_met = summary.assessment.inconclusive_reasons.iter().filter(|reason| {
+        reason.needs_own_line()
+            || matches!(reason, InconclusiveReason::NeverHeld(_) | InconclusiveReason::NeverReached(_))
+    });
     text.extend(never_met.map(|reason| format!("{}\n", reason.line())));
     if summary.results.setup_failed && jobs.total() > 1 {
         text += &format!("{SETUP_FAILED}\n");
+    }
+    if summary.status == exit::PASSED {
+        text += &limits::line(&summary.results.tally.totals.limits());
     }
     text
 }

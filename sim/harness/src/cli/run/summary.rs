@@ -68,6 +68,8 @@ pub(super) struct Results {
     pub setup_failed: bool,
     /// Whether the user has disabled a checker, which then tests nothing.
     pub has_disabled_checks: bool,
+    /// Whether the plans are for a system file, and have no focus.
+    pub is_search: bool,
 }
 
 /// A run that ended in a violation or without a verdict, with its plan and its saved files.
@@ -88,7 +90,8 @@ impl Summary {
         let system = setup.system;
         let totals = &results.tally.totals;
         let gaps = (!(system.is_declared && results.has_disabled_checks)).then_some(&[][..]);
-        let assessment = exit_status::Assessor::new(system, totals).with_gaps(gaps).assess();
+        let assessment =
+            exit_status::Assessor::new(system, totals).with_gaps(gaps).with_search(results.is_search).assess();
         let (test, failing_cases) = match kind {
             RunKind::StandaloneTest(experiments) => conclude_test(&results, experiments, pool, out),
             RunKind::System => (None, FailingCases::default()),
@@ -164,6 +167,8 @@ fn conclude_test(
         unchecked_cases: failing_cases.count(&[Cause::OnlySimulated, Cause::Isolation]),
         fails_in_baseline: failing_cases.count(&[Cause::OnlyBaseline]) > 0,
         fails_before_seeds: experiments.baseline().has_race(),
+        has_cases: !results.test_cases.is_empty(),
+        has_doctests: experiments.baseline().has_doctests,
     };
     (Some(conclusion), failing_cases)
 }

@@ -87,6 +87,8 @@ pub struct Baseline {
     pub known: Vec<String>,
     /// The number of cases in the run outside the simulation.
     pub case_count: usize,
+    /// Whether the test has doctests, which can run only outside the simulation.
+    pub has_doctests: bool,
     /// Remarks for the summary, such as how many test cases ran and were skipped.
     pub notes: Vec<String>,
     /// Set if running the seeds would check nothing, for example because no test case passes in the simulation.

@@ -2,22 +2,22 @@
 //!
 //! Suppose that a plan kills a server at its third write. After an edit that adds a write, every seed misses the bug in
 //! the same way. So each step that waits for an event also waits for the earlier and later ones, nearest first. The
-//! first event that does not occur gives their number.
+//! first event that does not occur gives their number. Steps with a fixed time move in the same way, from one slot of
+//! `fixed_times` to the next.
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::RegressionTest;
+use super::{RegressionTest, fixed_times::FixedTimes};
 use crate::{
-    any::Aim,
-    cases::TEST_CHECKER,
+    any::{Aim, AnyPlan},
     evidence::Row,
     experiment::work,
     known,
     outcome::Outcome,
-    plan::RecordedFailure,
+    plan::{On, RecordedFailure, When},
     pool::is_ended_by_host,
     questions::regression_plan::RegressionPlan,
-    text::{counted, inline},
+    text::counted,
     verdict::Class,
 };
 
@@ -36,11 +36,16 @@ pub struct Aims {
     series: Vec<Series>,
     /// The seeds with which each event is tried.
     seeds: Vec<u64>,
-    finished: u64,
-    work: Duration,
+    /// Events and times have separate budgets, so that neither crowds out the other.
+    on_events: Spent,
+    on_times: Spent,
     has_lost_run: bool,
-    /// The fingerprints of the violations that are not the recorded one.
-    other_failures: BTreeSet<String>,
+}
+
+#[derive(Default)]
+struct Spent {
+    runs: u64,
+    work: Duration,
 }
 
 /// A variant of the test, in which one step may wait for each of its matching events in turn.
@@ -48,6 +53,8 @@ struct Series {
     test: RegressionPlan,
     /// The positions of the steps with that event, in all rounds. Without any, the variant only runs as it is.
     positions: Vec<usize>,
+    /// Set if the variant moves its steps in time. Each `nth` is then a slot.
+    times: Option<FixedTimes>,
     /// The `nth` that the step has in the variant.
     own: u64,
     /// Whether the variant is the test itself, whose own event has been tried.
@@ -74,7 +81,7 @@ impl Aims {
         let plan = &regression.plan;
         let needed =
             regression.failure.iter().flat_map(|(_, needs)| &needs.steps).filter_map(|number| number.checked_sub(1));
-        let events = plan.system.typed.awaited_events(plan);
+        let events = awaited_events(plan);
         let mut aimed = Vec::<usize>::new();
         for position in needed.filter(|position| events.get(*position).is_some_and(Option::is_some)) {
             if aimed.iter().all(|earlier| events[*earlier] != events[position]) {
@@ -90,6 +97,7 @@ impl Aims {
             let is_original = true;
             series.push(Series::new(regression, Aim { plan: plan.clone(), position: Some(position) }, is_original));
         }
+        series.extend(Series::in_time(regression));
         let outdated = test.outdated.clone().map(|plan| Aim { plan, position: None });
         for aim in plan.system.backend.other_aims(plan, &test.replaced_steps).into_iter().chain(outdated) {
             let is_original = false;
@@ -101,7 +109,7 @@ impl Aims {
             series.needs_all_seeds = test.rate().map_or(series.positions.is_empty(), |rate| rate.failures < rate.seeds);
         }
         let seeds = passed.iter().copied().chain([plan.seed]).take(test.passes_needed() as usize).collect();
-        Self { series, seeds, finished: 0, work: Duration::ZERO, has_lost_run: false, other_failures: BTreeSet::new() }
+        Self { series, seeds, on_events: Spent::default(), on_times: Spent::default(), has_lost_run: false }
     }
 
     /// Returns all runs that may be needed: each event with the first seed, nearest first, then with the next seed.
@@ -117,8 +125,9 @@ impl Aims {
     }
 
     pub fn wants(&self, run: AimedRun) -> bool {
-        let is_affordable = self.finished < RUNS_GRANTED || self.work < WORK_MAX;
         let series = &self.series[run.series];
+        let spent = if series.times.is_some() { &self.on_times } else { &self.on_events };
+        let is_affordable = spent.runs < RUNS_GRANTED || spent.work < WORK_MAX;
         is_affordable
             && (series.needs_all_seeds || run.seed == self.seeds[0])
             && series.end.is_none_or(|end| run.nth < end)
@@ -126,28 +135,41 @@ impl Aims {
 
     /// Returns the test for a run, without its seed.
     pub fn test(&self, run: AimedRun) -> RegressionPlan {
-        let Series { test, positions, .. } = &self.series[run.series];
-        let plan = test.plan.system.typed.with_awaited_count(&test.plan, positions, run.nth);
-        RegressionPlan { plan, ..test.clone() }
+        let Series { test, positions, times, .. } = &self.series[run.series];
+        if let Some(times) = times {
+            return RegressionPlan { plan: times.in_slot(&test.plan, run.nth), ..test.clone() };
+        }
+        let mut schedule = test.plan.system.typed.schedule(&test.plan);
+        for position in positions {
+            if let When::On(on) = &mut schedule[*position] {
+                on.nth = run.nth;
+            }
+        }
+        RegressionPlan { plan: test.plan.system.typed.with_schedule(&test.plan, schedule), ..test.clone() }
     }
 
-    /// Records a run, and returns whether it has the recorded failure, even if `known` accepts that. With `is_strict`,
-    /// any new violation of the same checker counts too, because an edit may reword it.
-    pub fn add(&mut self, run: AimedRun, result: &Outcome, is_strict: bool) -> bool {
+    /// Records a run, and returns whether it has a new violation, or the recorded one even if `known` accepts that.
+    pub fn add(&mut self, run: AimedRun, result: &Outcome) -> bool {
         let series = &mut self.series[run.series];
         let RegressionPlan { plan, failure, .. } = &series.test;
         let verdict = &result.verdict;
-        self.finished += 1;
-        self.work += work::estimate(plan.system, result);
+        let spent = if series.times.is_some() { &mut self.on_times } else { &mut self.on_events };
+        spent.runs += 1;
+        spent.work += work::estimate(plan.system, result);
         self.has_lost_run |= is_ended_by_host(verdict);
 
         let is_idle = |position: &usize| {
             result.evidence.count(&Row::Needless(position + 1)) > 0
                 || result.stats.idle_steps.iter().any(|idle| idle.step == position + 1)
         };
-        // Without this step, the plan may ask too much of a correct system, so not even a failure counts.
-        if !series.positions.is_empty() && series.positions.iter().all(is_idle) {
-            if run.seed == self.seeds[0] && (run.nth > series.own || !series.is_original) {
+        // Without its steps, the plan may ask too much of a correct system, so not even a failure counts.
+        let has_missed = match &series.times {
+            Some(times) => times.needed.iter().any(is_idle) && !series.test.is_reproduced_by(verdict),
+            None => !series.positions.is_empty() && series.positions.iter().all(is_idle),
+        };
+        if has_missed {
+            let is_past_end = series.times.as_ref().is_none_or(|times| times.needed.iter().all(is_idle));
+            if is_past_end && run.seed == self.seeds[0] && (run.nth > series.own || !series.is_original) {
                 series.end = Some(run.nth);
             }
             return false;
@@ -159,13 +181,7 @@ impl Aims {
             return true;
         }
         if verdict.class.is_violation() && !known::accepts(&plan.body.known_failures, plan, result) {
-            let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
-            let is_renumbered_case = verdict.check == TEST_CHECKER
-                && without_digits(&verdict.fingerprint) == without_digits(&recorded.fingerprint);
-            if is_renumbered_case || (is_strict && verdict.check == recorded.check) {
-                return true;
-            }
-            self.other_failures.insert(verdict.fingerprint.clone());
+            return true;
         }
         if verdict.class == Class::Pass {
             series.tried.insert(run.nth);
@@ -178,22 +194,24 @@ impl Aims {
         self.has_lost_run
     }
 
-    /// Returns a line about the events that were tried, and one for each other failure.
+    /// Returns a line about the events that were tried, and one about the times.
     pub fn lines(&self) -> String {
-        let aimed = || self.series.iter().filter(|series| !series.positions.is_empty());
+        let aimed = || self.series.iter().filter(|series| series.times.is_none() && !series.positions.is_empty());
         let count = aimed().map(|series| series.tried.len() as u64).sum();
         let mut text = String::new();
         if count > 0 {
             let events = counted(count, "other matching event");
             let rest = match aimed().all(Series::is_complete) {
                 false => "there may be more",
-                true if self.work >= WORK_MAX && aimed().any(|series| series.needs_all_seeds) => "each got few seeds",
+                true if self.on_events.work >= WORK_MAX && aimed().any(|series| series.needs_all_seeds) => {
+                    "each got few seeds"
+                }
                 true => "there are no more",
             };
             text += &format!("the steps were also tried at {events}; {rest}\n");
         }
-        for fingerprint in &self.other_failures {
-            text += &format!("a variant of the test has another failure; search for it: {}\n", inline(fingerprint));
+        for series in self.series.iter().filter(|series| series.times.is_some() && !series.tried.is_empty()) {
+            text += &format!("the steps were also tried at {}\n", counted(series.tried.len() as u64, "other time"));
         }
         text
     }
@@ -203,14 +221,23 @@ impl Series {
     fn new(original: &RegressionPlan, Aim { plan, position }: Aim, is_original: bool) -> Self {
         let step_count = plan.body.steps.len();
         let round = original.failure.as_ref().and_then(|(_, needs)| needs.round).unwrap_or(step_count);
-        let events = plan.system.typed.awaited_events(&plan);
+        let events = awaited_events(&plan);
         let event = position.and_then(|position| events[position].as_ref());
         // Steps that wait for the same event stay together, as the loss of a majority and its recovery must.
         let together = (0..round.min(step_count)).filter(|other| event.is_some() && events[*other].as_ref() == event);
         let positions = together.flat_map(|first| (first..step_count).step_by(round)).collect();
         let own = event.map_or(1, |event| event.nth);
         let test = RegressionPlan { plan: original.plan.with_body_of(plan), ..original.clone() };
-        Self { test, positions, own, is_original, needs_all_seeds: false, end: None, tried: BTreeSet::new() }
+        let tried = BTreeSet::new();
+        Self { test, positions, times: None, own, is_original, needs_all_seeds: false, end: None, tried }
+    }
+
+    /// Returns the series that moves the test's steps in time, if any has a fixed one.
+    fn in_time(test: &RegressionPlan) -> Option<Self> {
+        let times = FixedTimes::find(&test.plan, &test.failure.as_ref()?.1)?;
+        let is_original = true;
+        let series = Self::new(test, Aim { plan: test.plan.clone(), position: None }, is_original);
+        Some(Self { positions: times.needed.clone(), own: times.own_slot, times: Some(times), ..series })
     }
 
     /// Returns the values of `nth` at this distance from the step's own.
@@ -227,4 +254,10 @@ impl Series {
     fn is_complete(&self) -> bool {
         self.end.is_some_and(|end| self.tried.len() as u64 + u64::from(self.is_original) + 1 >= end)
     }
+}
+
+/// Returns the event that each step waits for, if any.
+fn awaited_events(plan: &AnyPlan) -> Vec<Option<On>> {
+    let schedule = plan.system.typed.schedule(plan).into_iter();
+    schedule.map(|when| if let When::On(on) = when { Some(on) } else { None }).collect()
 }

@@ -8,7 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{MISS_CHANCE, SEEDS_GRANTED, WEAK_TEST_REMEDY, WORK_MAX, fails_in_setup, run_seeds};
+use super::{
+    EXACT_TIME_PROBLEM, SEEDS_GRANTED, WEAK_TEST_REMEDY, WORK_MAX, fails_in_setup, fixed_times::FixedTimes, run_seeds,
+};
 use crate::{
     any::{AnyPlan, StrongerPlan},
     experiment::{Answer, Experiment, Why, stop_if, work},
@@ -120,7 +122,7 @@ pub fn measure_with(
     let mut chosen = Candidate::new(candidates[winner].variant.clone(), plan, failure);
     chosen.test.needs.clone_from(&candidates[winner].test.needs);
     let seeds: Vec<u64> = chosen.regression.other_seeds().take(seeds_max.min(MEASURED_SEEDS_MAX)).collect();
-    experiment.set_deadline(deadline);
+    experiment.set_deadline(deadline.map(|end| end - end.saturating_duration_since(Instant::now()) / 6));
     chosen.run(experiment, &seeds, "measuring the failure rate")?;
     if winner > 0 && chosen.is_usable(&candidates[0]) {
         chosen.test.stronger = Some(chosen.variant.plan.knobs_and_steps());
@@ -144,6 +146,8 @@ pub fn measure_with(
     } else if chosen.test.round.is_none() && chosen.variant.plan.body.steps.len() > plan.body.steps.len() {
         chosen.drop_unreliable_needs();
     }
+    experiment.set_deadline(deadline);
+    chosen.test.needs_exact_time = chosen.needs_exact_time(experiment)?;
     chosen.test.setup_fails |= candidates.iter().any(|candidate| candidate.test.setup_fails);
     let has_runs = chosen.test.seeds > 0 || chosen.unknown_runs > experiment.host_failures();
     let runs = u128::from(chosen.test.seeds + chosen.unknown_runs);
@@ -160,12 +164,13 @@ pub fn summary_line(measurement: Option<&Measurement>) -> String {
     };
     let subject = if test.stronger.is_some() { "a stronger variant of the plan" } else { "the plan" };
     let rate = format!("{subject} fails with {} of {}", test.failed.len(), counted(test.seeds, "other seed"));
-    match Sightings::from(test).passes_needed(MISS_CHANCE) {
-        needed if needed <= *affordable_seeds => format!("{rate}, so a regression test needs {needed}\n"),
-        _ => format!(
-            "{rate}, which is too weak for a regression test; {WEAK_TEST_REMEDY}, or set `accept-weak = true` in the \
-             plan\n"
-        ),
+    let key = "or set `accept-weak = true` in the plan";
+    match Sightings::from(test).passes_to_rule_out() {
+        needed if needed > *affordable_seeds => {
+            format!("{rate}, which is too weak for a regression test; {WEAK_TEST_REMEDY}, {key}\n")
+        }
+        _ if test.needs_exact_time => format!("{rate}, but {EXACT_TIME_PROBLEM}, {key}\n"),
+        needed => format!("{rate}, so a regression test needs {needed}\n"),
     }
 }
 
@@ -281,6 +286,29 @@ impl<'a> Candidate<'a> {
         if is_other_violation {
             self.other_checks.insert(result.verdict.check);
         }
+    }
+
+    /// Whether the failure was not seen with the steps that have a fixed time one slot earlier or later.
+    fn needs_exact_time(&self, experiment: &mut Experiment<'_>) -> io::Result<bool> {
+        let Self { regression, test, .. } = self;
+        let needs = Needs { steps: test.needs.clone(), round: test.round, ..Needs::default() };
+        let Some(times) = FixedTimes::find(&regression.plan, &needs).filter(|_| !test.failed.is_empty()) else {
+            return Ok(false);
+        };
+        let slots = [times.own_slot + 1, times.own_slot - 1].into_iter().filter(|slot| *slot > 0);
+        let moved: Vec<_> = slots
+            .map(|slot| RegressionPlan { plan: times.in_slot(&regression.plan, slot), ..regression.clone() })
+            .collect();
+        let others = regression.other_seeds().filter(|seed| !test.failed.contains(seed));
+        let count = Sightings::from(test).passes_to_rule_out().min(SEEDS_GRANTED);
+        let seeds = test.failed.iter().copied().chain(others).take(count as usize);
+
+        let mut has_failed = false;
+        experiment.each(seeds.flat_map(|seed| moved.iter().map(move |test| test.with_seed(seed))), |rerun| {
+            has_failed |= regression.is_reproduced_by(&rerun.done.result.verdict);
+            stop_if(has_failed)
+        })?;
+        Ok(!has_failed)
     }
 
     /// Drops the needed steps that miss most often, until half of the runs had all others. A few failures of a long

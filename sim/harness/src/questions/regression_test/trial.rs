@@ -1,12 +1,13 @@
 //! Runs regression tests on the build under test, and decides what their runs show.
 //!
-//! Several trials share the workers. In each round, every undecided one proposes the runs that it needs if they all
-//! pass. A run counts only if its trial still wants it when its turn comes, so the workers do not affect the outcome.
+//! `replay`, `confirm` and `fuzz` need the same evidence. Several trials share the workers. In each round, every
+//! undecided one proposes the runs that it needs if they all pass. A run counts only if its trial still wants it when
+//! its turn comes, so the workers do not affect the outcome.
 
 use std::{cell::RefCell, io, ops::ControlFlow, time::Duration};
 
 use super::{
-    RegressionTest, SEEDS_GRANTED, WORK_MAX,
+    RegressionTest, SEEDS_GRANTED, SEEDS_WITHOUT_RATE, WORK_MAX,
     aims::{AimedRun, Aims},
     fails_in_setup,
 };
@@ -16,26 +17,14 @@ use crate::{
     known,
     notices::progress::{Progress, Work},
     pool::FinishedJob,
-    questions::{
-        fix_confidence::{FIXED_THRESHOLD, Sightings},
-        regression_plan::{RETRY_SEEDS, may_hide_failure},
-    },
+    questions::{fix_confidence::Sightings, regression_plan::may_hide_failure},
     verdict::Class,
 };
 
 /// The most seeds that a trial proposes in one round.
 const SEEDS_PER_ROUND_MAX: u64 = 256;
 
-/// Seeds that prove nothing are replaced, up to this many seeds for each pass that is needed.
-const SEEDS_PER_PASS_MAX: u64 = 4;
-
-/// The number of fresh seeds that test a fix, unless the answer is clear sooner or the failure is too rare for them.
-pub const FIX_SEEDS: u64 = 200;
-
-/// The number of fresh seeds that test a fix if no failure rate is known, so that no passes can confirm it.
-const FIX_SEEDS_WITHOUT_RATE: u64 = 20;
-
-/// The test of a fix stops early only after this many passes, because a wrong fix often just makes the bug rarer.
+/// A test stops early only after this many passes, because a wrong fix often just makes the bug rarer.
 const CLEAR_PASSES_MIN: u64 = 20;
 
 /// It stops early only after this many system calls, which cost some seconds. A cheap test thus also finds a bug that
@@ -44,22 +33,6 @@ const CLEAR_CALLS_MIN: u64 = 300_000;
 
 /// It stops early only if the bug would have shown, except with this probability.
 const CLEAR_MISS_CHANCE: f64 = 0.001;
-
-/// The purpose of a trial, which sets its number of seeds.
-#[derive(Clone, Copy)]
-pub enum Goal {
-    /// To notice a bug that is back, except with the chance [`MISS_CHANCE`](super::MISS_CHANCE).
-    Regression,
-    /// To confirm a fix. Seeds that are known to have failed run first, and are left out of the statistics.
-    Fix {
-        /// The failures and seeds of the build with the bug.
-        rate: Sightings,
-        /// The number of passes that a recorded rate requires.
-        passes_min: u64,
-        /// The exact number of fresh seeds, if the user chose it.
-        seeds: Option<u64>,
-    },
-}
 
 /// The answer of a regression test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
@@ -77,9 +50,14 @@ pub enum Conclusion {
 pub struct Trial {
     /// The test. If it fails at another event, its plan becomes the one that failed.
     pub test: RegressionTest,
-    goal: Goal,
+    /// The failures and seeds of the build with the bug.
+    rate: Sightings,
+    /// The exact number of fresh seeds, if the user chose it.
+    seed_count: Option<u64>,
+    /// Whether the test goes on after a violation that `known` accepts.
+    tolerates_known: bool,
     seeds: Box<dyn Iterator<Item = u64>>,
-    /// The number of seeds to come that are left out of the statistics.
+    /// The number of seeds to come that failed with the bug. They run first, and are left out of the statistics.
     selected_seeds: u64,
     /// The number of other seeds that have run.
     finished: u64,
@@ -153,12 +131,15 @@ pub fn run_all(
 }
 
 impl Trial {
-    pub fn new(test: RegressionTest, goal: Goal) -> Self {
+    /// Starts a test with its recorded rate.
+    pub fn new(test: RegressionTest) -> Self {
         Self {
             seeds: Box::new(test.likeliest_seeds()),
-            selected_seeds: if matches!(goal, Goal::Fix { .. }) { test.failed_seeds().len() as u64 } else { 0 },
+            selected_seeds: test.failed_seeds().len() as u64,
+            rate: test.rate().unwrap_or_default(),
+            seed_count: None,
+            tolerates_known: true,
             test,
-            goal,
             finished: 0,
             passed: Vec::new(),
             setup_failures: 0,
@@ -172,10 +153,15 @@ impl Trial {
         }
     }
 
+    /// Starts the test of a fix. Teams list a failure in `known` until it is fixed, so no entry accepts one here.
+    pub fn for_fix(test: RegressionTest, rate: Sightings, seed_count: Option<u64>) -> Self {
+        Self { rate, seed_count, tolerates_known: false, ..Self::new(test) }
+    }
+
     pub fn conclusion(&self) -> Conclusion {
         if self.has_failed || self.has_known_failure {
             Conclusion::Fails
-        } else if self.has_enough_passes() && self.has_tried_aims && !self.may_hide {
+        } else if self.has_enough_passes() && self.has_tried_aims && !self.may_hide && !self.test.needs_exact_time() {
             Conclusion::RuledOut
         } else {
             Conclusion::ProvesNothing
@@ -184,10 +170,7 @@ impl Trial {
 
     /// Whether the passes with fresh seeds suffice, whatever the runs at other events show.
     pub fn has_enough_passes(&self) -> bool {
-        match self.goal {
-            Goal::Regression => self.test.rate().is_some() && self.passes() >= self.test.passes_needed(),
-            Goal::Fix { rate, passes_min, .. } => self.rules_out_luck(rate, passes_min),
-        }
+        self.passes() >= self.rate.passes_to_rule_out()
     }
 
     /// Returns the number of passes that count.
@@ -205,43 +188,28 @@ impl Trial {
         self.aims.as_ref().filter(|_| !self.has_failed).map(Aims::lines).unwrap_or_default()
     }
 
-    fn rules_out_luck(&self, rate: Sightings, passes_min: u64) -> bool {
-        Sightings { passes: self.passes(), ..rate }.luck() <= FIXED_THRESHOLD && self.passes() >= passes_min
-    }
-
     /// Returns the number of further seeds that the trial needs if they all pass. It may stop sooner.
     fn seeds_wanted(&self) -> u64 {
-        let (finished, passes) = (self.finished, self.passes());
-        let is_affordable = finished < SEEDS_GRANTED || self.work < WORK_MAX;
-        let is_futile_after = |seeds: u64| passes == 0 && finished >= seeds;
-        match self.goal {
-            _ if self.has_failed || self.may_hide => 0,
-            Goal::Regression => {
-                let needed = self.test.passes_needed();
-                let patience = match self.test.rate() {
-                    Some(_) => needed.clamp(RETRY_SEEDS as u64, SEEDS_GRANTED),
-                    None => self.test.regression.retry_seeds() as u64,
-                };
-                let is_over = finished >= needed.saturating_mul(SEEDS_PER_PASS_MAX) || is_futile_after(patience);
-                if is_over || !is_affordable { 0 } else { needed - passes }
-            }
-            Goal::Fix { rate, .. } if is_futile_after(CLEAR_PASSES_MIN.max(rate.seeds)) => 0,
-            Goal::Fix { rate, passes_min, seeds } => {
-                let is_fixed = self.rules_out_luck(rate, passes_min);
-                let is_clear = is_fixed
-                    && self.test.regression.plan.system.needs_system_file
-                    && self.calls >= CLEAR_CALLS_MIN
-                    && passes >= rate.passes_needed(CLEAR_MISS_CHANCE).max(CLEAR_PASSES_MIN);
-                let total = match seeds {
-                    _ if rate.failures == 0 => seeds.unwrap_or(u64::MAX).min(FIX_SEEDS_WITHOUT_RATE),
-                    Some(seeds) => seeds,
-                    None if is_clear => 0,
-                    None if is_fixed || !is_affordable => FIX_SEEDS,
-                    None => FIX_SEEDS.max(finished + SEEDS_PER_ROUND_MAX),
-                };
-                self.selected_seeds.saturating_add(total.saturating_sub(finished))
-            }
+        let Self { finished, rate, .. } = *self;
+        let passes = self.passes();
+        let is_futile = passes == 0 && finished >= rate.seeds.max(self.test.regression.retry_seeds() as u64);
+        if self.has_failed || self.may_hide || is_futile {
+            return 0;
         }
+        let is_clear = self.has_enough_passes()
+            && self.test.regression.plan.system.needs_system_file
+            && self.calls >= CLEAR_CALLS_MIN
+            && passes >= rate.passes_needed(CLEAR_MISS_CHANCE).max(CLEAR_PASSES_MIN);
+        let total = match self.seed_count {
+            count if rate.failures == 0 && self.test.measured.is_none() => {
+                count.unwrap_or(u64::MAX).min(SEEDS_WITHOUT_RATE)
+            }
+            Some(count) => count,
+            None if is_clear => 0,
+            None if self.has_enough_passes() || self.work >= WORK_MAX => SEEDS_GRANTED,
+            None => SEEDS_GRANTED.max(finished + SEEDS_PER_ROUND_MAX),
+        };
+        self.selected_seeds.saturating_add(total.saturating_sub(finished))
     }
 
     fn propose(&mut self) -> Vec<Proposal> {
@@ -256,12 +224,9 @@ impl Trial {
                 return runs.into_iter().map(Proposal::Aimed).collect();
             }
         }
-        match (&self.aims, self.goal) {
-            (Some(aims), _) => self.has_tried_aims = !aims.has_lost_run(),
-            (None, Goal::Fix { rate, passes_min, .. }) => {
-                count = count.min(passes_min.max(rate.seeds).max(CLEAR_PASSES_MIN).saturating_add(self.selected_seeds));
-            }
-            (None, Goal::Regression) => {}
+        match &self.aims {
+            Some(aims) => self.has_tried_aims = !aims.has_lost_run(),
+            None => count = count.min(self.rate.passes_to_rule_out().saturating_add(self.selected_seeds)),
         }
         self.seeds.by_ref().take(count as usize).map(Proposal::Seed).collect()
     }
@@ -284,7 +249,7 @@ impl Trial {
     /// Records a run, and returns it if the command should count it too.
     fn add(&mut self, proposal: Proposal, mut done: FinishedJob) -> Option<FinishedJob> {
         if let (Proposal::Aimed(run), Some(aims)) = (proposal, &mut self.aims) {
-            self.has_failed = aims.add(run, &done.result, matches!(self.goal, Goal::Fix { .. }));
+            self.has_failed = aims.add(run, &done.result);
             if self.has_failed {
                 self.test.regression = aims.test(run);
                 self.test.regression.validate_pass(&mut done.result);
@@ -306,9 +271,8 @@ impl Trial {
             }
         }
 
-        // Teams list a failure in `known` until it is fixed, so no entry may accept it in the test of a fix.
-        let is_tolerated = matches!(self.goal, Goal::Regression)
-            && known::accepts(&regression.plan.body.known_failures, &regression.plan, result);
+        let is_tolerated =
+            self.tolerates_known && known::accepts(&regression.plan.body.known_failures, &regression.plan, result);
         self.has_failed = result.verdict.class.is_violation() && !is_tolerated;
         self.has_known_failure |= is_tolerated;
         self.may_hide = may_hide_failure(result);

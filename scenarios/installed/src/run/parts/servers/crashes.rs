@@ -55,12 +55,8 @@ impl Termination {
     /// `frozen_headline` says the same for the fingerprint, in words that never change between releases. `reason` is
     /// the explanation from its log.
     pub fn new(core: &Core<'_>, node: usize, headline: &str, frozen_headline: &str, reason: Option<&str>) -> Self {
-        let site = format!(
-            "{}: {frozen_headline}{}{}",
-            core.machine_kind(node),
-            log_tail::fingerprint_clauses(reason.unwrap_or_default()),
-            crate::log_tail::message_clause(reason.unwrap_or_default())
-        );
+        let clauses = core.mask.clauses(reason.unwrap_or_default());
+        let site = format!("{}: {frozen_headline}{clauses}", core.machine_kind(node));
         let summary = match reason {
             Some(reason) => format!("{headline}: {}", log_tail::display_line(reason)),
             None => headline.to_owned(),

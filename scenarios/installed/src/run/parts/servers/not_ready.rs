@@ -3,6 +3,7 @@
 use crate::{
     facts::frozen::{self, FrozenText},
     run::core::CommandError,
+    spec::secrets::Mask,
 };
 
 /// The reason why a server does not count as ready.
@@ -24,11 +25,11 @@ pub enum NotReady {
 impl NotReady {
     /// Returns the text for a fingerprint, whose wording never changes. Unlike `frozen_text`, it omits the hint about a
     /// missing port and the output of the `ready` command.
-    pub fn frozen_summary(&self) -> String {
+    pub fn frozen_summary(&self, mask: &Mask) -> String {
         match self {
             Self::Exited | Self::NoPort => self.frozen_text(),
             Self::MissingPort(port) => frozen::missing_port(*port),
-            Self::CommandFailed { command, .. } => frozen::ready_command(command),
+            Self::CommandFailed { command, .. } => frozen::ready_command(&mask.with_stand_ins(command)),
         }
     }
 }

@@ -372,6 +372,11 @@ impl Servers {
         server.last_failure_site = site.to_owned();
     }
 
+    /// Describes a handler of a crash signal that a step interrupted before it had had the recovery time.
+    pub fn undecided_handler(&self) -> Option<&str> {
+        self.undecided_handler.as_deref()
+    }
+
     /// Handles a signal that killed a process of a node's server, or whose handler never returned. A signal such as
     /// SIGSEGV or SIGABRT is a crash, whatever the `restart` policy says. Other signals are ignored.
     pub fn handle_fatal_signal(
@@ -399,6 +404,15 @@ impl Servers {
         }
 
         let executable = log_tail::display_line(&death.path.file_name().unwrap_or_default().to_string_lossy());
+        let waited_ns = death.caught_ns.map_or(0, |at_ns| context.core.now_ns() - at_ns);
+        if death.is_interrupted && waited_ns < context.core.system.limits.recovery.0 {
+            self.undecided_handler = Some(format!(
+                "`{executable}` on `{}` was killed in its handler for {}, which may hang or just be slow",
+                context.core.machine_name(node),
+                signal.name
+            ));
+            return Ok(());
+        }
         let headline = match death.caught_ns {
             Some(_) => format!("`{executable}` gets {}, and its handler never returns", signal.name),
             None => format!("`{executable}` dies of {}", signal.name),

@@ -75,8 +75,7 @@ impl Servers {
             context.core.record_notice(Notice::ThreadException, node, error);
             return;
         }
-        let site = context.core.machine_kind(node).to_owned() + &log_tail::fingerprint_clauses(error);
-        let site = site + &log_tail::message_clause(error);
+        let site = context.core.machine_kind(node).to_owned() + &context.core.mask.clauses(error);
         let termination = Termination::thread_exception(site.clone(), error);
         if !self.withheld.contains(&termination) && !calls::reports_broken_state(error) {
             self.by_node[node].excusable_exception = Some(site);
@@ -111,8 +110,7 @@ impl Servers {
         // The line and the directory change with unrelated edits, and with the version of a dependency.
         let file = location.rsplit('/').next().and_then(|name| name.split(':').next()).unwrap_or_default();
         let file = log_tail::display_line(file);
-        let site = format!("{}: {file}{}", core.machine_kind(node), log_tail::fingerprint_clauses(message));
-        let site = site + &log_tail::message_clause(message);
+        let site = format!("{}: {file}{}", core.machine_kind(node), core.mask.clauses(message));
         self.withhold_unless_known(core, node, at_ns, message, Termination::thread_panic(site, location, message));
     }
 

@@ -9,7 +9,7 @@ use machine::cluster::HostId;
 use super::Procedure;
 use crate::{
     facts::{Fact, frozen::FrozenText},
-    log_tail::{cause_with_files, is_setup_mistake},
+    log_tail::is_setup_mistake,
     run::{
         core::{Stop, SuspectedMistake},
         script::{loss, stuck_procedure::StuckDetector},
@@ -80,7 +80,7 @@ fn report_failed_step(world: &mut World<'_>, procedure: &Procedure<'_>, node: us
     let fact = Fact::AdminFailed {
         name: Text::from(name.as_str()),
         why: format!("for {machine}: {step_prefix}{error}").into(),
-        site: format!("{name}: {}", cause_with_files(&error.frozen_text())),
+        site: format!("{name}: {}", world.core().mask.cause(&error.frozen_text())),
         is_check,
     };
     world.record_fact(node, fact);

@@ -6,7 +6,7 @@ use machine::native::Confined;
 use serde::Deserialize;
 
 use super::{Build, RECORDER_NAME, RecordedCall, ensure_directory, tool_error};
-use crate::{run::workloads::test::compile_error::BuildError, runners::TestPart, spec::test::EnvironmentMode};
+use crate::{run::workloads::test::compile_error::BuildError, runners::TestPart};
 
 /// The options of a Go test program that name its output files, such as profiles. They are all removed from a recorded
 /// call: some point into Go's work directory, which is gone when a run starts, and a run keeps no files anyway.
@@ -74,10 +74,7 @@ pub fn add_test_arguments(build: &Build<'_>, command: &mut Command) {
             command.args(arguments.next());
         }
     }
-    command.args(["-exec", RECORDER_NAME]);
-    if build.test.environment_mode != EnvironmentMode::Released {
-        command.arg("-json");
-    }
+    command.args(["-exec", RECORDER_NAME, "-json"]);
 
     while let Some(argument) = arguments.next() {
         match option_name(argument) {

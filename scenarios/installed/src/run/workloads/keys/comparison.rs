@@ -20,7 +20,7 @@ use crate::{
             data::{Agreement, Comparison, ComparisonPurpose},
         },
     },
-    spec::settings::StoredData,
+    spec::{knobs, settings::StoredData},
 };
 
 /// A comparison of the machines' keys with the acknowledged writes. A `check` or `sweep` step repeats it while replicas
@@ -59,12 +59,12 @@ pub fn begin(world: &World<'_>, purpose: ComparisonPurpose) -> Option<Box<dyn Co
 
 /// Chooses the nodes whose keys a `check` step reads.
 ///
-/// With `dump` or with shards, these are all nodes that store data. Otherwise it is a single node, because reading each
-/// key from every replica costs too much. That node rotates with the seed and with each restart.
+/// These are all nodes that store data. Only a random plan without `dump` and shards reads a single node, because it
+/// has many such steps. That node rotates with the seed and with each restart.
 fn nodes_for_check_step(core: &Core<'_>, method: &ReadMethod) -> Vec<usize> {
     let data_nodes = core.machines.data_nodes();
     let is_sharded = data_nodes.iter().any(|node| core.system.nodes[*node].stores == StoredData::Part);
-    if matches!(method, ReadMethod::Dump) || is_sharded {
+    if matches!(method, ReadMethod::Dump) || is_sharded || knobs::is_hand_written(core.plan) {
         return data_nodes;
     }
     let starts: u32 = data_nodes.iter().map(|node| core.start_count(*node)).sum();

@@ -13,6 +13,7 @@ use crate::{
     check::{
         ledger::{Contents, INVENTED, encode_entries, normalize_value},
         shards::Shards,
+        unstated,
     },
     client::orders::{KeyOperation, Request, RequestAction},
     facts::{
@@ -29,7 +30,11 @@ use crate::{
         script::requests::{QueryError, request_batch},
         world::{FIRST_CLIENT, WHOLE_SYSTEM, World, answers::Answers},
     },
-    spec::{obligations::ObligationKind, settings::StoredData, terms::CoverageGap},
+    spec::{
+        obligations::ObligationKind,
+        settings::StoredData,
+        terms::{CoverageGap, Question},
+    },
 };
 
 /// The number of times in a row that a failed read of a key is retried at once. One more failure ends the attempt to
@@ -211,10 +216,11 @@ impl ReplicaReader {
 
     /// Compares the replicas that were read with each other and with the clients' writes. Returns their contents, and
     /// the result. If they may just be lagging, it marks the affected keys to be read again.
-    pub fn compare(&mut self, world: &World<'_>, method: &ReadMethod) -> (Replicas, ReplicaCheck) {
+    pub fn compare(&mut self, world: &mut World<'_>, method: &ReadMethod) -> (Replicas, ReplicaCheck) {
         let config = &world.system().client;
-        let are_reads_linearizable = config.is_linearizable && matches!(method, ReadMethod::EachKey(_));
-        let may_lag = !config.are_reads_fresh && !are_reads_linearizable;
+        // `dump` may show a replica that serves no reads.
+        let must_be_fresh = if matches!(method, ReadMethod::Dump) { Some(false) } else { config.linearizable };
+        let may_lag = !config.are_reads_fresh && must_be_fresh != Some(true);
 
         let replicas = self.replicas(world);
         let mut unsettled_keys = BTreeSet::new();
@@ -235,6 +241,9 @@ impl ReplicaReader {
                 // Lag cannot explain a value that no client wrote.
                 if !may_lag || violation.rule == INVENTED {
                     return (replicas, ReplicaCheck::Wrong(index));
+                }
+                if must_be_fresh.is_none() {
+                    world.obligations().ask(Question::StaleRead.with(&[unstated::CLIENT_KEY]));
                 }
                 unsettled_keys.insert(key);
             }

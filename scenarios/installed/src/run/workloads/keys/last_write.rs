@@ -54,7 +54,7 @@ impl FrozenText for LastWriteError {
 }
 
 /// Reports a violation unless a write succeeds within the recovery time after the faults. Does nothing if the clients
-/// never write. With `linearizable = true`, it then also tests that `cas` rejects a wrong value.
+/// never write. Unless `linearizable = false`, it then also tests that `cas` rejects a wrong value.
 pub fn check_final_write(world: &mut World<'_>) -> Result<(), Stop> {
     let result = if key_clients(world).any_supports(KeyOperation::Write) {
         write_and_read_back(world)?
@@ -76,7 +76,7 @@ pub fn check_final_write(world: &mut World<'_>) -> Result<(), Stop> {
     }
     world.record_fact(first_node, Fact::Ready {});
 
-    if world.system().client.is_linearizable {
+    if !world.system().client.accepts_any_order() {
         try_mismatching_cas(world)?;
     }
     Ok(())

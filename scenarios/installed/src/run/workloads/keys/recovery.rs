@@ -141,7 +141,7 @@ pub fn shut_down_clients(world: &mut World<'_>) -> Result<(), Stop> {
     // The run's own queries must not count as evidence that a client contacted the system.
     world.cluster().wire.forget_contacts();
     wait_for_clients(world)?;
-    if world.system().client.is_linearizable {
+    if world.system().client.is_linearizable() {
         world.record_fact(WHOLE_SYSTEM, Fact::HistoryEnded {});
     }
     Ok(())

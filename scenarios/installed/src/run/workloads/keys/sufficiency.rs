@@ -35,7 +35,7 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
         require_read_or_dump(world)?;
     }
     let state = key_clients(world);
-    if config.is_linearizable && !state.has_history() {
+    if config.is_linearizable() && !state.has_history() {
         return fail("data-judged", "the file asks for `linearizable`, but the client prints no operations");
     }
 
@@ -73,17 +73,17 @@ pub fn record_gaps(world: &mut World<'_>) {
     if has_operations && config.dump.is_none() {
         gaps.push(CoverageGap::UnknownKeys);
     }
-    if has_reads && !config.is_linearizable && !config.are_reads_fresh {
+    if has_reads && config.accepts_any_order() {
         gaps.push(CoverageGap::StaleReads);
     }
     // A client program replaces the shell commands for writing and removing, so those never run.
     if config.command.is_some() && (config.write.is_some() || config.remove.is_some()) {
         gaps.push(CoverageGap::ReplacedCommands);
     }
-    if has_failed_cas && config.is_linearizable && !state.has_cas_mismatch() {
+    if has_failed_cas && !config.accepts_any_order() && !state.has_cas_mismatch() {
         gaps.push(CoverageGap::FailedCas);
     }
-    if was_used(KeyFunction::Append) && !config.is_linearizable {
+    if was_used(KeyFunction::Append) && config.accepts_any_order() {
         gaps.push(CoverageGap::Appends);
     }
     // If the keys that `setup` wrote are unknown, the first value that a read returns cannot be checked.

@@ -244,9 +244,6 @@ pub fn parse_outputs(world: &mut World<'_>, config: &StateInvariant, outputs: &N
         for kind in &ignored_kinds {
             world.count_excuse(ExcuseTerm::IgnoredLines.with(&[&config.invariant.name, kind]));
         }
-        if output.contains(char::REPLACEMENT_CHARACTER) {
-            world.record_gap(CoverageGap::NoText.with(&[&config.invariant.name]));
-        }
         if let Some(merged_node) = merged_node
             && is_shard(world.core(), node)
         {

@@ -12,7 +12,10 @@ use harness::evidence::{Ending, Row};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    check::state::{StateLines, VaryingLines},
+    check::{
+        state::{StateLines, VaryingLines},
+        unstated,
+    },
     facts::Fact,
     run::core::Core,
     spec::{obligations::ObligationKind, operations, operator::Admin, terms::ExcuseTerm},
@@ -275,12 +278,12 @@ impl StateTracker {
         }
     }
 
-    /// Handles an admin procedure that may lose writes. The clients are paused, so a surviving replica or a backup
-    /// contains every write, and the output of the `survives` invariants must not change. If there is neither, the
-    /// expected output becomes unknown.
-    pub fn allow_loss(&mut self, has_replica_or_backup: bool) {
-        if !has_replica_or_backup {
-            self.allowed = None;
+    /// Handles a step that leaves neither a replica nor a backup, so that the state is unknown. If either is left, the
+    /// state must not change, because the clients are paused. `unstated_in` is the step's table, unless the step sets
+    /// `may-lose`.
+    pub fn allow_total_loss(&mut self, core: &mut Core<'_>, unstated_in: Option<&str>) {
+        if let (Some(_), Some(table)) = (self.allowed.take(), unstated_in) {
+            core.obligations.ask(unstated::loss_question(table));
         }
     }
 

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     check::{evidence::ObligationStatus::Against, state::VaryingLines},
     facts::{Fact, frozen::FrozenText as _},
-    log_tail::{cause_with_files, display_line},
+    log_tail::display_line,
     run::{
         core::{NoEffect, Phase, Stop, fail},
         parts::{commands::client_shell_program, invariants::VIOLATION_EXIT_CODE, programs::Owner},
@@ -468,7 +468,7 @@ fn wait_for_apply_command(
 
     if world.programs().exit_code(program) == Some(VIOLATION_EXIT_CODE) && world.phase() >= Phase::Work {
         let node = tracker(world).reference_node().unwrap_or(0);
-        let site = format!("apply: {}", cause_with_files(&error.frozen_text()));
+        let site = format!("apply: {}", world.core().mask.cause(&error.frozen_text()));
         let why = format!("on {}: {error}", world.machine_name(node)).into();
         world.record_fact(node, Fact::Objected { name: "apply".into(), why, site });
         return Err(Stop::Violated);

@@ -103,6 +103,11 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
         world.run_for(world.system().limits.recovery)?;
         make_final_write_and_reads(world)?;
     }
+    let may_forbid_duplicates = table.kind == Kind::Jobs
+        || table.kind == Kind::Queue && (table.guarantees.is_once || table.unstated_key.is_some());
+    if may_forbid_duplicates && !pool(world).are_final_reads_incomplete() {
+        super::late_duplicates::look_again(world)?;
+    }
     if table.kind == Kind::Lease {
         contend_for_lease(world)?;
     }

@@ -18,7 +18,7 @@ use super::{
     worker_id,
 };
 use crate::{
-    client::results::has_content,
+    client::results::contains_written_data,
     facts::excuse::{Excused, RetainedData},
     run::{
         core::{Phase, Stop},
@@ -259,16 +259,6 @@ fn has_operator_contacted_only(world: &World<'_>, node: usize) -> bool {
 /// is later.
 fn should_wait_for_missing_writes(world: &mut World<'_>, began_ns: u64) -> bool {
     has_time_left(world, began_ns) && pool(world).are_final_reads_incomplete()
-}
-
-/// Whether the result of a read contains any data, as opposed to empty lists, a counter at 0, or a bank without
-/// accounts.
-fn contains_written_data(kind: Kind, result: &Value) -> bool {
-    match kind {
-        // Each step is `[operation, key, list]`.
-        Kind::Transactions => result.as_array().is_some_and(|steps| steps.iter().any(|step| has_content(&step[2]))),
-        _ => has_content(result) && *result != 0 && result.as_object().is_none_or(|accounts| !accounts.is_empty()),
-    }
 }
 
 /// Collects the set elements, log entries or transaction steps in the results of some reads, as JSON. Two replicas can

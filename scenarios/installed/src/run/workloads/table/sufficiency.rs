@@ -26,6 +26,7 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
         world.record_gap(CoverageGap::OneClient);
     }
     match table.kind {
+        _ if table.unstated_key.is_some() => {}
         Kind::Set | Kind::Counter if !table.guarantees.is_linearizable => {
             world.record_gap(CoverageGap::StaleWorkloadReads)
         }

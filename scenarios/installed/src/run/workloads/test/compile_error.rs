@@ -32,9 +32,6 @@ pub enum BuildError {
     /// The test command has an option with which the build produces no test binary to run in the simulation.
     #[error("`{option}` leaves no test program for the runs; remove it")]
     UnsupportedOption { option: String },
-    /// The build succeeded, but produced no test binary.
-    #[error("it has no test program; name a package that has tests")]
-    NoTestProgram,
     /// The build tool exited with an error. `output` is the last lines that it printed.
     #[error("{output}")]
     ToolFailed { output: String },

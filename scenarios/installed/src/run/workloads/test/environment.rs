@@ -230,9 +230,7 @@ fn test_variables(machines: &Machines<'_>, config: &test::Test, directory: &Path
     }
     defaults.retain(|(name, _)| variable_value(&shell_variables, name).is_none());
     // The shell cannot override the directory in which the runner must report its results.
-    if config.environment_mode != test::EnvironmentMode::Released {
-        defaults.push((RESULTS_VARIABLE, format!("{DISK}/{RESULTS_DIRECTORY}")));
-    }
+    defaults.push((RESULTS_VARIABLE, format!("{DISK}/{RESULTS_DIRECTORY}")));
 
     let mut variables = [shell_variables, system_variables].concat();
     variables.extend(defaults.into_iter().map(|(name, value)| (name.to_owned(), value)));

@@ -23,14 +23,11 @@ use super::environment::{RESULTS_DIRECTORY, TestEnvironment};
 use crate::{
     check::NO_CASE_RAN,
     facts::{Fact, ProcessStatus, TestFailure},
-    migrate::test_output::RawOutput,
     run::{
         core::{Core, Stop, fail},
         parts::programs::Programs,
     },
-    runners::{
-        self, ResultCollector, ResultsError, Runner, TestCommands, TestReport, clean_output_line, python_frames,
-    },
+    runners::{self, ResultCollector, TestCommands, TestReport, clean_output_line, python_frames},
     spec::{Installed, secrets::Mask, test},
 };
 
@@ -50,16 +47,17 @@ pub struct TestRun {
     notes: TestNotes,
 }
 
-/// The source of a test's results, and how far their collection has come.
+/// How far the collection of a test's results has come.
 enum ResultState {
-    /// The runner is not asked for results, so failures are guessed from this output. A `[test]` table without the
-    /// `surroundings` key stays in this state. With that key, the state changes before the test starts.
-    Guessing(RawOutput),
+    NotStarted,
     /// The test is running, and its runner reports each case.
     Collecting(ResultCollector),
     /// The test exited or timed out, and its results are final. `late_output` is what it printed since, such as the
     /// thread stacks of a hung test.
-    Collected { report: TestReport, late_output: Vec<String> },
+    Collected {
+        report: TestReport,
+        late_output: Vec<String>,
+    },
 }
 
 /// Details about a failed test that reports and later commands need to explain the failure. They are serialized with
@@ -105,7 +103,7 @@ impl TestRun {
             environment: TestEnvironment::open(plan, config, &command_lines, bytecode, survey)?,
             secrets: Mask::for_system(system),
             programs: Vec::new(),
-            results: ResultState::Guessing(RawOutput::default()),
+            results: ResultState::NotStarted,
             exit_status: None,
             tolerated_fingerprints: Vec::new(),
             notes: TestNotes::default(),
@@ -116,26 +114,16 @@ impl TestRun {
         &self.environment
     }
 
-    /// Copies the project to the simulated machine `host`. If the `[test]` table has the `surroundings` key, it also
-    /// sets up the directory in which the test runner, such as pytest, reports its results.
+    /// Copies the project to the simulated machine `host`, and sets up the directory in which the test runner, such as
+    /// pytest, reports its results.
     pub fn prepare_machine(&mut self, core: &mut Core<'_>, host: usize, commands: &TestCommands) -> Result<(), Stop> {
         self.environment.install(core, host)?;
-        if let Some(config) = &core.system.test
-            && config.environment_mode != test::EnvironmentMode::Released
-        {
-            let results = ResultCollector::new(config, commands);
-            core.watches_all_output = results.needs_prompt_reads() && core.system.standalone_test().is_some();
-            self.results = ResultState::Collecting(results);
-            runners::prepare_results_directory(&results_directory(core, host), commands)
-                .or_else(|error| fail("files", format!("cannot prepare the results: {error}")))?;
-        }
-        Ok(())
-    }
-
-    /// Whether the test's results come from its runner, such as pytest, instead of being guessed from its output. This
-    /// is only known after [`Self::prepare_machine`].
-    pub fn uses_runner_results(&self) -> bool {
-        !matches!(self.results, ResultState::Guessing(_))
+        let config = core.system.test.as_ref().expect("the system file has a test");
+        let results = ResultCollector::new(config, commands, &self.secrets);
+        core.watches_all_output = results.needs_prompt_reads() && core.system.standalone_test().is_some();
+        self.results = ResultState::Collecting(results);
+        runners::prepare_results_directory(&results_directory(core, host), commands)
+            .or_else(|error| fail("files", format!("cannot prepare the results: {error}")))
     }
 
     /// Records that the test's next program was started. Programs must start in the order of the parts in
@@ -155,7 +143,7 @@ impl TestRun {
         }
         let part = self.programs.iter().position(|started| *started == program).expect("the test has started it");
         match &mut self.results {
-            ResultState::Guessing(output) => output.add_line(line),
+            ResultState::NotStarted => {}
             ResultState::Collecting(results) => {
                 return results.push_line(part, line).iter().map(|line| self.secrets.hide(line)).collect();
             }
@@ -201,8 +189,7 @@ impl TestRun {
         self.notes.last_case_ns = core.cluster.last_case_start_ns();
         self.notes.python_stalls_ns = core.cluster.python_stall_times();
 
-        let placeholder = ResultState::Guessing(RawOutput::default());
-        self.results = match std::mem::replace(&mut self.results, placeholder) {
+        self.results = match std::mem::replace(&mut self.results, ResultState::NotStarted) {
             ResultState::Collecting(mut results) => {
                 for (part, status) in statuses.into_iter().enumerate() {
                     if let Some(status) = status {
@@ -223,7 +210,7 @@ impl TestRun {
     pub fn take_late_output(&mut self) -> Vec<String> {
         match &mut self.results {
             ResultState::Collected { late_output, .. } => std::mem::take(late_output),
-            ResultState::Guessing(_) | ResultState::Collecting(_) => Vec::new(),
+            ResultState::NotStarted | ResultState::Collecting(_) => Vec::new(),
         }
     }
 
@@ -252,14 +239,11 @@ impl TestRun {
     /// Builds the event that tells the checkers whether the test passed, and lists its failures. The first of them
     /// becomes the run's verdict. Stops the run without a verdict if the results are incomplete, or if no case ran.
     pub fn verdict(&mut self, config: &test::Test, known: &[KnownEntry]) -> Result<Fact, Stop> {
-        if let Some(problem) = self.results_problem(config) {
+        let report = self.report().expect("the test has concluded");
+        if let Some(problem) = report.problem.as_ref().filter(|_| self.exit_status.is_some()) {
             return fail("test-results", format!("the results of the test are incomplete, because {problem}"));
         }
-        let mut failures = match &self.results {
-            ResultState::Collected { report, .. } => report.failures.clone(),
-            ResultState::Guessing(output) => output.guess_failures(self.exit_status, config.timeout),
-            ResultState::Collecting(_) => unreachable!("the test has concluded"),
-        };
+        let mut failures = report.failures.clone();
         if failures.is_empty() && self.case_count() == Some(0) {
             let remedy = if config.results.is_some() {
                 "correct its filter, or `results`"
@@ -302,25 +286,8 @@ impl TestRun {
 
     /// Returns the lines of the test's output that the report of `failure` shows, with secrets masked.
     fn output_excerpt(&self, failure: &TestFailure) -> Vec<String> {
-        let lines = match &self.results {
-            ResultState::Collected { report, .. } => report.failure_excerpt(failure),
-            ResultState::Guessing(output) => output.excerpt_for(failure),
-            ResultState::Collecting(_) => Vec::new(),
-        };
+        let lines = self.report().map(|report| report.failure_excerpt(failure)).unwrap_or_default();
         lines.iter().map(|line| self.secrets.hide(line)).collect()
-    }
-
-    /// Returns the reason why the results of a test that exited cannot be trusted, such as an unreadable report, or a
-    /// script that exits with 0 although its runner printed a failure.
-    fn results_problem(&self, config: &test::Test) -> Option<&ResultsError> {
-        let status = self.exit_status?;
-        match &self.results {
-            ResultState::Collected { report, .. } => report.problem.as_ref(),
-            ResultState::Guessing(output) if status.code == Some(0) && Runner::detect(config).0.is_script() => {
-                output.hidden_failure.as_ref()
-            }
-            ResultState::Guessing(_) | ResultState::Collecting(_) => None,
-        }
     }
 
     /// Removes the failures that the system file lists in `known`, so that the run can still pass. It does so only if
@@ -375,11 +342,7 @@ impl TestRun {
 
     /// The number of test cases that ran, or `None` if neither the runner nor the output says so.
     pub fn case_count(&self) -> Option<u64> {
-        match &self.results {
-            ResultState::Guessing(output) => output.case_count(),
-            ResultState::Collecting(_) => None,
-            ResultState::Collected { report, .. } => report.cases_run().map(|count| count as u64),
-        }
+        self.report()?.cases_run().map(|count| count as u64)
     }
 
     /// The test cases with their outcomes, once the results are collected and if the runner reported any.
