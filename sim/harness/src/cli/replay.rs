@@ -298,6 +298,7 @@ fn run_seeds(
         } else {
             let show_inconclusive = true;
             runs.report(show_inconclusive)?;
+            output::print(&runs.limits_line());
         }
         assessments.push(runs.assess());
     }
@@ -382,7 +383,8 @@ fn run_once(
             // `report_run` already printed the inconclusive run.
             let show_inconclusive = false;
             runs.report(show_inconclusive)?;
-        } else if !args.json {
+        }
+        if !args.json {
             output::print(&runs.limits_line());
         }
 

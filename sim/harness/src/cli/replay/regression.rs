@@ -143,6 +143,9 @@ pub fn report(
     }
     if !args.json {
         runs.report(!is_typical)?;
+        if assessment.status == exit::PASSED {
+            output::print(&runs.limits_line());
+        }
         output::print(&notes);
     }
     Ok((assessment, entry))

@@ -237,7 +237,7 @@ impl SeedRuns {
             text += &format!("{known} of {runs} seeds have the known failure {}\n", inline(fingerprint));
             text += &known::note_lines(&self.regression.plan.body.known_failures, fingerprint);
         }
-        output::print(&(text + &self.assess().lines() + &self.limits_line()));
+        output::print(&(text + &self.assess().lines()));
         Ok(())
     }
 }
