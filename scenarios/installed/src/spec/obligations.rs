@@ -219,3 +219,30 @@ pub fn declared(system: &SystemFile) -> Vec<Obligation> {
     }
     obligations
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_must_reach_the_rare_parts_of_a_file_after_the_documented_runs() {
+        let node = "[node.db]\ncount = 2\ncommand = 'a'\nupgrade = 'b'\ndamage = ['x', 'y']\n";
+        let granted = |rest: &str, kind, scenario| {
+            let system = SystemFile::parse_for_plan(&format!("{node}{rest}"), ".").expect("the file is valid");
+            let obligation = declared(&system).into_iter().find(|it| it.kind == kind).expect("the file declares it");
+            obligation.runs_granted(&system, scenario)
+        };
+        let verify = "[client]\nverify = 'c'\n";
+        for (kind, scenario, runs) in [
+            (ObligationKind::Verify, None, 20),
+            (ObligationKind::Upgrade, Some(UPGRADE_SCENARIO), 20),
+            (ObligationKind::Upgrade, None, 200),
+            (ObligationKind::Rollback, Some(UPGRADE_SCENARIO), 200),
+            (ObligationKind::Rollback, None, 1_000),
+            (ObligationKind::Damage, None, 6_000),
+        ] {
+            assert_eq!(granted(verify, kind, scenario), Some(runs), "{kind:?} in {scenario:?}");
+        }
+        assert_eq!(granted(&format!("{verify}[run]\nfaults = ['kill']"), ObligationKind::Upgrade, None), None);
+    }
+}

@@ -100,6 +100,17 @@ fn a_default_run_proves_nothing_if_a_dump_was_never_compared() {
 }
 
 #[test]
+fn a_default_run_proves_nothing_if_the_copies_were_never_counted() {
+    let system = |operations: &str| {
+        let client = format!("[client]\n{operations}dump = '/here/keeper dump $NODE'\ncopies = 1\n");
+        format!("{SERVER}stores = 'part'\n{client}{RUN}['kill']")
+    };
+    expect(run(&system("write = '/here/keeper set db $KEY $VALUE'\n"), &[]), 0, &[Met(&["copy-count"])]);
+    let silent = system("command = 'for turn in 1 2 3 4 5 6; do /here/keeper set db a 1; sleep 0.5; done'\n");
+    expect(Folder::new(&silent).line("run system.toml"), 3, &[Doubt("never-met"), Unmet(&["copy-count"], &[])]);
+}
+
+#[test]
 fn a_damage_pattern_that_matches_nothing_cannot_be_judged() {
     let system = |pattern: &str| {
         let cache = "[node.cache]\ncount = 2\nsetup = 'echo intact > spare'\ncommand = '/here/keeper relay db'";

@@ -73,6 +73,20 @@ fn every_command_that_judges_names_the_key() {
 }
 
 #[test]
+fn a_fix_is_not_confirmed_while_a_question_is_open() {
+    let folder = Folder::new("").explaining();
+    let system = keys("$(cat /here/switch)", "dump = './keeper dump $NODE'\nverify = './keeper get db k; . ./verdict'");
+    folder.write("switch", "stale");
+    folder.write("verdict", "false");
+    folder.write_plan(&system.replace("'20ms'", "'100ms'"), CLOCK);
+    expect(folder.line("shrink plan.toml -o kept.toml"), 0, &[]);
+    folder.write("verdict", "true");
+    expect(folder.run(&["confirm", "kept.toml", "--runs", "10"]), 3, &[Prints(KEY)]);
+    folder.write("switch", "sound");
+    expect(folder.line("confirm kept.toml --runs 10"), 0, &[]);
+}
+
+#[test]
 fn a_workload_is_asked_for_its_guarantee() {
     let folder = Folder::new("");
     for (kind, switch, stated, key) in [
