@@ -21,6 +21,7 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 const GLOBAL_STATE: &[&str] = &[
     "sim/src/cluster/commands.rs",
     "sim/src/cluster/system.rs",
+    "sim/src/cluster/unserved.rs",
     "sim/src/allocator.rs",
     "sim/src/fork.rs",
     "failpoints/src/watch.rs",
@@ -40,6 +41,7 @@ const GLOBAL_STATE: &[&str] = &[
     "sim/shim/src/counter/scratch.rs",
     "sim/shim/src/frames.rs",
     "sim/src/entropy.rs",
+    "sim/src/entropy/",
     // These answer calls that have no argument for a run, such as `malloc`, `clock_gettime` and signal handlers.
     "sim/src/clock/std_time.rs",
     "sim/src/heap.rs",

@@ -20,12 +20,12 @@ pub(crate) fn task_function(trace: &Backtrace) -> String {
     let text = trace.to_string();
     let in_task = frames(&text).take_while(|frame| !frame.name.starts_with("madsim::sim::task::Executor"));
     let own = in_task.filter(|frame| !PASSING_ON.contains(&frame.library) && !RUNTIMES.contains(&frame.library));
-    own.last().map(|frame| frame.name.replace("::{{closure}}", "")).unwrap_or_default()
+    own.last().map(|frame| frame.name).unwrap_or_default()
 }
 
 struct Frame<'a> {
     library: &'a str,
-    name: &'a str,
+    name: String,
     place: Option<&'a str>,
 }
 
@@ -33,7 +33,6 @@ fn caller_in(trace: &str) -> String {
     let Some(Frame { name, place, .. }) = frames(trace).find(|frame| !PASSING_ON.contains(&frame.library)) else {
         return String::new();
     };
-    let name = name.replace("::{{closure}}", "");
     place.map_or_else(|| name.clone(), |place| format!("{name} {place}"))
 }
 
@@ -47,10 +46,31 @@ fn frames(trace: &str) -> impl Iterator<Item = Frame<'_>> {
             let place = lines.next_if(|line| line.starts_with("at "));
             // The functions of libc have no crate.
             if let Some((library, _)) = name.trim_start_matches(['<', '&']).split_once("::") {
-                return Some(Frame { library, name, place });
+                return Some(Frame { library, name: plain_name(name), place });
             }
         }
     })
+}
+
+/// Removes the parts of a name that depend on the compiler's mangling: closures, generic arguments, and the brackets
+/// around the type of an inherent method.
+fn plain_name(name: &str) -> String {
+    let (mut plain, mut depth) = (String::new(), 0_usize);
+    for (position, letter) in name.char_indices() {
+        match letter {
+            '<' if position == 0 => {}
+            '<' | '{' => depth += 1,
+            '>' if name[..position].ends_with('-') => {}
+            '>' | '}' => depth = depth.saturating_sub(1),
+            _ if depth == 0 => plain.push(letter),
+            _ => {}
+        }
+    }
+    let path = plain.split("::").filter(|part| !part.is_empty()).collect::<Vec<_>>().join("::");
+    match path.split_once(" as ").and_then(|(ty, rest)| Some((ty, rest.rsplit_once("::")?))) {
+        Some((ty, (implemented, method))) => format!("<{ty} as {implemented}>::{method}"),
+        None => path,
+    }
 }
 
 #[cfg(test)]
@@ -65,5 +85,16 @@ mod tests {
         assert_eq!(caller_in(trace), "counter::load at ./src/main.rs:12:5");
         assert_eq!(caller_in("   0: std::fs::read\n   1: counter::load\n   2: main"), "counter::load");
         assert_eq!(caller_in("   0: <unknown>"), "");
+    }
+
+    #[test]
+    fn both_manglings_give_the_same_name() {
+        for (legacy, v0, plain) in [
+            ("kv::serve::{{closure}}", "kv::serve::<fn() -> u8>::{closure#0}", "kv::serve"),
+            ("kv::Log<T>::open", "<kv::Log<alloc::vec::Vec<u8>>>::open", "kv::Log::open"),
+            ("<kv::Log<T> as kv::Store>::get", "<kv::Log<u8> as kv::Store>::get", "<kv::Log as kv::Store>::get"),
+        ] {
+            assert_eq!([legacy, v0].map(|name| caller_in(&format!("0: {name}"))), [plain; 2]);
+        }
     }
 }

@@ -28,17 +28,23 @@
 //!
 //! `docs/your-system.md` is the guide.
 
+mod assertions;
 mod builder;
 mod commands;
 mod hooks;
 mod invariant;
 mod linearizable;
 mod mistakes;
+mod obligations;
+mod observed;
+mod outages;
 mod plans;
+mod recovery;
 mod registers;
 mod script;
 mod setup;
 mod system;
+mod unserved;
 
 pub use self::{
     builder::{Call, Cluster, Me, Tolerate},

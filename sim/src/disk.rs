@@ -27,19 +27,18 @@ use spin::{Mutex, RwLock};
 use crate::{
     event::{DescribedFile, DiskEvent, DiskOp, Event, FileDescriber},
     latency::Latency,
-    process::{Incarnation, ProcessId},
+    process::{Incarnation, Injected, ProcessId},
     seed::{Seed, Stream},
     simulation::Core,
 };
 
-mod chunks;
+mod abandoned;
 mod control;
-mod handle;
-mod names;
-
 mod crash;
 mod fault;
 mod file;
+mod handle;
+mod names;
 
 use crash::{Crash, Progress};
 use fault::{FaultHit, Faults, Patches};
@@ -113,6 +112,9 @@ impl Drop for Inode {
         self.used_bytes.fetch_sub(self.content.get_mut().len(), Ordering::Relaxed);
     }
 }
+
+/// Linux's `NAME_MAX`.
+const NAME_BYTES_MAX: usize = 255;
 
 /// How often a call to a disk that hangs looks whether it answers again.
 const HANG_POLL_NS: u64 = 50_000_000;
@@ -247,7 +249,7 @@ struct Call {
 /// The empty path is the root.
 ///
 /// Errors carry the numbers of the operating system: ENOENT, EEXIST, ENOTEMPTY, ENOTDIR, EISDIR,
-/// EINVAL, EBADF, ENOSPC, EIO. The calls of a dead incarnation never complete and change nothing.
+/// ENAMETOOLONG, EINVAL, EBADF, ENOSPC, EIO. The calls of a dead incarnation never complete and change nothing.
 #[derive(Clone)]
 pub struct Disk {
     pub(crate) core: Arc<Core>,
@@ -270,11 +272,10 @@ impl Disk {
     }
 
     fn open_now(&self, path: &Arc<str>, how: Open) -> Result<Arc<Inode>, Errno> {
-        check_path(path)?;
         let mut names = self.cell.names.lock();
-        match (names.get(path), how) {
+        match (look_up(&names, path)?, how) {
+            (Some(_), Open::CreateNew) => Err(Errno(libc::EEXIST)),
             (Some(Node::Dir), _) => Err(Errno(libc::EISDIR)),
-            (Some(Node::File(_)), Open::CreateNew) => Err(Errno(libc::EEXIST)),
             (Some(Node::File(inode)), Open::Truncate) => {
                 let mut content = inode.content.lock();
                 self.cell.reserve(content.len(), 0)?;
@@ -286,7 +287,6 @@ impl Disk {
             (Some(Node::File(inode)), _) => Ok(inode),
             (None, Open::Read | Open::Write) => Err(Errno(libc::ENOENT)),
             (None, _) => {
-                check_parent(&names, path)?;
                 let sequence = self.cell.next_sequence();
                 let inode = Arc::new(Inode {
                     number: self.cell.next_inode.fetch_add(1, Ordering::Relaxed),
@@ -307,16 +307,11 @@ impl Disk {
         let path: Arc<str> = path.into();
         let call = self.begin(DiskOp::CreateDir, &path, None, 0, 0).await;
         let result = self.injected_error(&call).and_then(|()| {
-            if path.is_empty() {
-                return Ok(());
-            }
-            check_path(&path)?;
             let mut names = self.cell.names.lock();
-            match names.get(&path) {
+            match look_up(&names, &path)? {
                 Some(Node::Dir) => Ok(()),
                 Some(Node::File(_)) => Err(Errno(libc::EEXIST)),
                 None => {
-                    check_parent(&names, &path)?;
                     names.create(self.cell.next_sequence(), path.clone(), Node::Dir);
                     Ok(())
                 }
@@ -331,7 +326,7 @@ impl Disk {
         let mut call = self.begin(DiskOp::List, &path, None, 0, 0).await;
         let result = self.injected_error(&call).and_then(|()| {
             let names = self.cell.names.lock();
-            match names.get(&path) {
+            match look_up(&names, &path)? {
                 Some(Node::Dir) => Ok(names.list(&path)),
                 Some(Node::File(_)) => Err(Errno(libc::ENOTDIR)),
                 None => Err(Errno(libc::ENOENT)),
@@ -346,15 +341,12 @@ impl Disk {
         let (from, to): (Arc<str>, Arc<str>) = (from.into(), to.into());
         let mut call = self.begin(DiskOp::Rename, &from, Some(&to), 0, 0).await;
         let result = self.injected_error(&call).and_then(|()| {
-            check_path(&to)?;
             let mut names = self.cell.names.lock();
-            let Some(Node::File(inode)) = names.get(&from) else {
-                return Err(Errno(if names.is_dir(&from) { libc::EISDIR } else { libc::ENOENT }));
+            let inode = match (look_up(&names, &from)?, look_up(&names, &to)?) {
+                (None, _) => return Err(Errno(libc::ENOENT)),
+                (Some(Node::Dir), _) | (_, Some(Node::Dir)) => return Err(Errno(libc::EISDIR)),
+                (Some(Node::File(inode)), _) => inode,
             };
-            if names.is_dir(&to) {
-                return Err(Errno(libc::EISDIR));
-            }
-            check_parent(&names, &to)?;
             if from != to {
                 let sequence = self.cell.next_sequence();
                 if names.is_visible(&to) {
@@ -382,9 +374,9 @@ impl Disk {
         let path: Arc<str> = path.into();
         let mut call = self.begin(DiskOp::Remove, &path, None, 0, 0).await;
         let result = self.injected_error(&call).and_then(|()| {
-            check_path(&path)?;
             let mut names = self.cell.names.lock();
-            let inode = match (names.get(&path), dir) {
+            let inode = match (look_up(&names, &path)?, dir) {
+                _ if path.is_empty() => return Err(Errno(libc::EINVAL)),
                 (None, _) => return Err(Errno(libc::ENOENT)),
                 (Some(Node::Dir), false) => return Err(Errno(libc::EISDIR)),
                 (Some(Node::File(_)), true) => return Err(Errno(libc::ENOTDIR)),
@@ -403,10 +395,11 @@ impl Disk {
     pub async fn stat(&self, path: &str) -> io::Result<Option<Stat>> {
         let path: Arc<str> = path.into();
         let call = self.begin(DiskOp::Metadata, &path, None, 0, 0).await;
-        let result = self.injected_error(&call).map(|()| match self.cell.names.lock().get(&path) {
-            Some(Node::Dir) => Some(Stat::Dir),
-            Some(Node::File(inode)) => Some(Stat::File(inode.content.lock().len())),
-            None => None,
+        let result = self.injected_error(&call).and_then(|()| match look_up(&self.cell.names.lock(), &path) {
+            Ok(Some(Node::Dir)) => Ok(Some(Stat::Dir)),
+            Ok(Some(Node::File(inode))) => Ok(Some(Stat::File(inode.content.lock().len()))),
+            Ok(None) | Err(Errno(libc::ENOENT)) => Ok(None),
+            Err(errno) => Err(errno),
         });
         self.finish(call, result)
     }
@@ -417,8 +410,10 @@ impl Disk {
         let mut call = self.begin(DiskOp::SyncDir, &path, None, 0, 0).await;
         let result = self.injected_error(&call).and_then(|()| {
             let mut names = self.cell.names.lock();
-            if !names.is_dir(&path) {
-                return Err(Errno(if names.is_visible(&path) { libc::ENOTDIR } else { libc::ENOENT }));
+            match look_up(&names, &path)? {
+                Some(Node::Dir) => {}
+                Some(Node::File(_)) => return Err(Errno(libc::ENOTDIR)),
+                None => return Err(Errno(libc::ENOENT)),
             }
             if matches!(call.hit.fault, Some((_, Fault::FalseSync))) {
                 call.event.faulted = true;
@@ -499,21 +494,30 @@ impl Disk {
     fn record<T>(&self, mut call: Call, result: Result<T, Errno>) -> io::Result<T> {
         if let Err(Errno(errno)) = result {
             call.event.errno = errno;
-            call.event.faulted |= matches!(call.hit.fault, Some((_, Fault::Error(_))));
+            if matches!(call.hit.fault, Some((_, Fault::Error(_)))) {
+                call.event.faulted = true;
+                self.incarnation.injected.add(Injected::Errno(errno), self.core.queue.now_ns());
+            }
         }
         self.core.step(self.incarnation.process, self.incarnation.number, Event::Disk(call.event));
         result.map_err(|Errno(errno)| io::Error::from_raw_os_error(errno))
     }
 }
 
-fn check_path(path: &str) -> Result<(), Errno> {
-    if names::is_valid(path) { Ok(()) } else { Err(Errno(libc::EINVAL)) }
-}
-
-fn check_parent(names: &Names, path: &str) -> Result<(), Errno> {
-    match names.get(names::parent(path)) {
-        Some(Node::Dir) => Ok(()),
-        Some(Node::File(_)) => Err(Errno(libc::ENOTDIR)),
+/// Resolves a path as Linux does. Returns `None` if only its last name is missing.
+fn look_up(names: &Names, path: &str) -> Result<Option<Node>, Errno> {
+    if let Some(node) = names.get(path) {
+        return Ok(Some(node));
+    } else if !names::is_valid(path) {
+        return Err(Errno(libc::EINVAL));
+    }
+    let parent = names::parent(path);
+    match look_up(names, parent)? {
         None => Err(Errno(libc::ENOENT)),
+        Some(Node::File(_)) => Err(Errno(libc::ENOTDIR)),
+        Some(Node::Dir) if path[parent.len()..].trim_start_matches('/').len() > NAME_BYTES_MAX => {
+            Err(Errno(libc::ENAMETOOLONG))
+        }
+        Some(Node::Dir) => Ok(None),
     }
 }

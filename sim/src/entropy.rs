@@ -7,10 +7,9 @@
 //! * **Random bytes.** raft-rs draws its election timeouts from `thread_rng` of rand 0.8, and that
 //!   calls `syscall(SYS_getrandom)`. madsim intercepts only `getrandom`, so the timeouts would
 //!   differ from run to run. `syscall` forwards `SYS_getrandom` to `getrandom`.
-//! * **Files, sockets, threads.** `open`, `socket`, `pthread_create` and others fail with EPERM. A
-//!   simulation that used them would depend on the host. [`WorldOutcome::refused_calls`] lists the
-//!   calls. Rust's backtraces may still read the program and its debug information.
-//! * **The process.** `getpid` returns a constant for each simulated process, and `exit` fails the run.
+//! * **Files, sockets, threads, programs.** `open`, `socket`, `pthread_create`, `fork` and others fail with EPERM, and
+//!   [`WorldOutcome::refused_calls`] lists them. `paths` has the exceptions.
+//! * **The process.** `getpid`, `gethostname` and `time` give simulated answers, and `exit` fails the run.
 //!
 //! Replacing a libc function requires `unsafe` code.
 //!
@@ -20,21 +19,20 @@
 // a definition cannot be, and `exit` is unsafe. Neither changes how the arguments are passed.
 #![allow(unknown_lints, invalid_runtime_symbol_definitions, suspicious_runtime_symbol_definitions)]
 
+mod paths;
+pub(crate) mod sdk;
+
 use std::{
     backtrace::Backtrace,
     cell::{Cell, RefCell},
     ffi::CStr,
-    fmt, mem,
-    os::unix::ffi::OsStrExt,
-    ptr,
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, AtomicPtr, Ordering},
-    },
+    fmt, mem, ptr,
+    sync::atomic::{AtomicBool, AtomicPtr, Ordering},
 };
 
 use libc::{DIR, FILE, c_char, c_int, c_long, c_uint, c_void, clockid_t, mode_t, pthread_attr_t, pthread_t, timespec};
 
+use self::paths::Read;
 use crate::{caller::caller, process::ProcessId, task, world::watched};
 
 thread_local! {
@@ -45,8 +43,6 @@ thread_local! {
 
 /// Whether `syscall` answers `SYS_getrandom`. There is one `syscall` per operating-system process.
 static SEEDED: AtomicBool = AtomicBool::new(true);
-/// The path of the running program, which backtraces read.
-static PROGRAM: OnceLock<Vec<u8>> = OnceLock::new();
 
 /// [`WorldOutcome::refused_calls`](crate::WorldOutcome::refused_calls) has at most this many calls.
 const REFUSED_CALLS_MAX: usize = 20;
@@ -92,6 +88,7 @@ pub(crate) fn enter_simulation() {
 /// Ends the simulation of this thread and returns the calls that it refused.
 pub(crate) fn leave_simulation() -> Vec<RefusedCall> {
     IN_SIMULATION.set(false);
+    sdk::stop_listening();
     let calls = REFUSED.take().into_iter();
     calls.map(|(call, trace)| RefusedCall { caller: caller(&trace), ..call }).collect()
 }
@@ -100,24 +97,23 @@ const FILES: &str = "use the disk of its `Env`";
 const SOCKETS: &str = "use the network of its `Env`, or the sockets of madsim-tokio, which needs no runtime";
 const THREADS: &str = "start tasks with `Env::spawn`, or with `spawn` of madsim-tokio";
 const SLEEPS: &str = "use `Env::sleep`, or `time::sleep` of madsim-tokio";
+const PROGRAMS: &str = "test a node that starts programs as an unmodified binary";
+const NAMES: &str = "pass the name to the network of its `Env`, or to `net::lookup_host` of madsim-tokio";
 const MADSIM_FILES: &str = "use the disk of its `Env`, because madsim's files do not survive a restart";
-
-/// Files from which programs learn the number of CPUs. A simulation lacks them, and so has one CPU.
-const CPU_FILES: [&[u8]; 5] =
-    [b"/proc/self/cgroup", b"/proc/self/mountinfo", b"/proc/cpuinfo", b"/sys/fs/cgroup", b"/sys/devices/system/cpu"];
 
 /// The PID of the first process. It is above Linux's limit, so no signal for it can reach a real process.
 const FIRST_PID: c_int = 5_000_000;
 
-/// Whether the calling thread runs a simulation, so that `call` must fail. Keeps the call for the
-/// outcome.
-fn refuses(call: &str, path: Option<&CStr>, advice: &'static str) -> bool {
-    if IN_SIMULATION.get() && path.is_some_and(|path| CPU_FILES.iter().any(|it| path.to_bytes().starts_with(it))) {
-        set_errno(libc::ENOENT);
-        return true;
-    }
-    if !IN_SIMULATION.get() || path.is_some_and(|path| is_for_backtraces(path.to_bytes())) {
-        return false;
+/// Whether the calling thread runs a simulation, so that `call` must fail. Keeps the call for the outcome.
+fn refuses(call: &str, path: Option<&CStr>, only_reads: bool, advice: &'static str) -> bool {
+    match path.filter(|_| only_reads).map_or(Read::Refused, |path| paths::classify(path.to_bytes())) {
+        _ if !IN_SIMULATION.get() => return false,
+        Read::Allowed => return false,
+        Read::Absent => {
+            set_errno(libc::ENOENT);
+            return true;
+        }
+        Read::Refused => {}
     }
     // The functions below may run while this thread allocates or panics, so nothing here may panic.
     let _kept = REFUSED.try_with(|calls| {
@@ -136,26 +132,14 @@ fn refuses(call: &str, path: Option<&CStr>, advice: &'static str) -> bool {
 
 /// Reports a call of `std::thread::spawn`, which has panicked.
 pub(crate) fn refuse_thread() {
-    refuses("std::thread::spawn", None, THREADS);
+    refuses("std::thread::spawn", None, false, THREADS);
 }
 
 /// Reports a use of `madsim::fs`.
 pub(crate) fn refuse_madsim_fs() {
     if task::polled().is_some() {
-        refuses("madsim::fs", None, MADSIM_FILES);
+        refuses("madsim::fs", None, false, MADSIM_FILES);
     }
-}
-
-/// Whether Rust may read a path to print a backtrace: the program, shared libraries, and their
-/// debug information. `statx` has an empty path if it asks about an open file.
-fn is_for_backtraces(path: &[u8]) -> bool {
-    let ends = |end: &[u8]| path.ends_with(end);
-    path.is_empty()
-        || PROGRAM.get().is_some_and(|program| path.starts_with(program))
-        || path.starts_with(b"/usr/lib/debug")
-        || path.starts_with(b"/proc/self/")
-        || [b".dwp".as_slice(), b".dwo", b".debug"].into_iter().any(ends)
-        || path.windows(3).any(|part| part == b".so")
 }
 
 fn set_errno(error: c_int) {
@@ -188,13 +172,26 @@ impl Next {
     }
 }
 
-/// Defines functions of libc that fail on the thread of a simulation and call libc on other
-/// threads.
+/// Calls libc's own definition of a function.
+macro_rules! next {
+    ($name:ident($($arg:ident: $type:ty),*) -> $result:ty) => {{
+        static NEXT: Next = Next::new();
+        let name = const { CStr::from_bytes_with_nul(concat!(stringify!($name), "\0").as_bytes()) };
+        let next = NEXT.get(name.expect("the name ends with a zero"));
+        // SAFETY: `next` is libc's function, and the caller passes its arguments.
+        unsafe { mem::transmute::<*mut c_void, unsafe extern "C" fn($($type),*) -> $result>(next)($($arg),*) }
+    }};
+}
+
+/// Defines functions of libc that fail on the thread of a simulation, and call libc on other threads. Each row has the
+/// call's path, whether it only reads that, the advice, and the result of a failure.
 ///
-/// `open` and its relatives are variadic in libc. On Linux x86-64 and aarch64, variadic and fixed
-/// calls pass integers in the same way.
+/// `open` and its relatives are variadic in libc. On Linux x86-64 and aarch64, variadic and fixed calls pass integers
+/// in the same way.
 macro_rules! refuse {
-    ($(fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty { $path:expr, $advice:expr => $failure:expr })*) => {
+    ($(fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty {
+        $path:expr, $only_reads:expr, $advice:expr => $failure:expr $(, unless $answer:expr)?
+    })*) => {
         $(
             /// libc's function of this name, refused on the thread of a simulation.
             ///
@@ -202,63 +199,126 @@ macro_rules! refuse {
             /// As for libc's function.
             #[unsafe(no_mangle)]
             #[inline(never)]
-            pub unsafe extern "C" fn $name($($arg: $type),*) -> $result {
-                static NEXT: Next = Next::new();
-                if IN_SIMULATION.get() {
-                    let path: *const c_char = $path;
-                    // SAFETY: the caller passes a C string or null, as libc demands.
-                    let path = (!path.is_null()).then(|| unsafe { CStr::from_ptr(path) });
-                    if refuses(stringify!($name), path, $advice) {
-                        return $failure;
-                    }
+            unsafe extern "C" fn $name($($arg: $type),*) -> $result {
+                $(if let Some(answer) = $answer {
+                    return answer;
+                })?
+                // SAFETY: the caller passes a C string or null, as libc demands.
+                if IN_SIMULATION.get() && refuses(stringify!($name), unsafe { text($path) }, $only_reads, $advice) {
+                    return $failure;
                 }
-                let name = const { CStr::from_bytes_with_nul(concat!(stringify!($name), "\0").as_bytes()) };
-                let next = NEXT.get(name.expect("the name ends with a zero"));
-                // SAFETY: `next` is libc's function, and the caller passes its arguments.
-                unsafe { mem::transmute::<*mut c_void, unsafe extern "C" fn($($type),*) -> $result>(next)($($arg),*) }
+                next!($name($($arg: $type),*) -> $result)
             }
         )*
 
-        /// The name of each function above, its address, and the address that the linker found for
-        /// the name.
+        /// The name of each function above, its address, and the address that the linker found for the name.
         fn definitions() -> Vec<(&'static str, *const c_void, *const c_void)> {
-            vec![$((
-                stringify!($name),
-                $name as unsafe extern "C" fn($($type),*) -> $result as *const c_void,
-                libc::$name as *const c_void,
-            )),*]
+            vec![$((stringify!($name), $name as *const c_void, libc::$name as *const c_void)),*]
         }
     };
 }
 
-const NO_PATH: *const c_char = ptr::null();
+type Path = *const c_char;
+/// A pointer that is only passed on.
+type Any = *mut c_void;
+
+const NO_PATH: Path = ptr::null();
+
+/// # Safety
+/// The pointer must be null, or a C string that outlives the result.
+unsafe fn text<'a>(pointer: Path) -> Option<&'a CStr> {
+    // SAFETY: see above.
+    (!pointer.is_null()).then(|| unsafe { CStr::from_ptr(pointer) })
+}
+
+fn only_reads(flags: c_int) -> bool {
+    flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) == libc::O_RDONLY
+}
+
+/// # Safety
+/// As for [`text`].
+unsafe fn is_read_mode(mode: Path) -> bool {
+    // SAFETY: see above.
+    unsafe { text(mode) }.is_some_and(|mode| mode.to_bytes().starts_with(b"r") && !mode.to_bytes().contains(&b'+'))
+}
 
 refuse! {
-    fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int { path, FILES => -1 }
-    fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int { path, FILES => -1 }
-    fn openat(dir: c_int, path: *const c_char, flags: c_int, mode: mode_t) -> c_int { path, FILES => -1 }
-    fn openat64(dir: c_int, path: *const c_char, flags: c_int, mode: mode_t) -> c_int { path, FILES => -1 }
-    fn fopen(path: *const c_char, mode: *const c_char) -> *mut FILE { path, FILES => ptr::null_mut() }
-    fn fopen64(path: *const c_char, mode: *const c_char) -> *mut FILE { path, FILES => ptr::null_mut() }
-    fn opendir(path: *const c_char) -> *mut DIR { path, FILES => ptr::null_mut() }
-    fn mkdir(path: *const c_char, mode: mode_t) -> c_int { path, FILES => -1 }
-    fn rmdir(path: *const c_char) -> c_int { path, FILES => -1 }
-    fn unlink(path: *const c_char) -> c_int { path, FILES => -1 }
-    fn rename(from: *const c_char, to: *const c_char) -> c_int { from, FILES => -1 }
-    fn statx(dir: c_int, path: *const c_char, flags: c_int, mask: c_uint, out: *mut libc::statx) -> c_int {
-        path, FILES => -1
+    fn open(path: Path, flags: c_int, mode: mode_t) -> c_int { path, only_reads(flags), FILES => -1 }
+    fn open64(path: Path, flags: c_int, mode: mode_t) -> c_int {
+        path, only_reads(flags), FILES => -1, unless unsafe { text(path) }.and_then(sdk::open)
     }
-    fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int { NO_PATH, SOCKETS => -1 }
-    fn epoll_create1(flags: c_int) -> c_int { NO_PATH, SOCKETS => -1 }
+    fn openat(dir: c_int, path: Path, flags: c_int, mode: mode_t) -> c_int { path, only_reads(flags), FILES => -1 }
+    fn openat64(dir: c_int, path: Path, flags: c_int, mode: mode_t) -> c_int { path, only_reads(flags), FILES => -1 }
+    fn fopen(path: Path, mode: Path) -> *mut FILE { path, unsafe { is_read_mode(mode) }, FILES => ptr::null_mut() }
+    fn fopen64(path: Path, mode: Path) -> *mut FILE { path, unsafe { is_read_mode(mode) }, FILES => ptr::null_mut() }
+    fn opendir(path: Path) -> *mut DIR { path, true, FILES => ptr::null_mut() }
+    fn statx(dir: c_int, path: Path, flags: c_int, mask: c_uint, out: Any) -> c_int { path, true, FILES => -1 }
+    fn stat(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
+    fn stat64(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
+    fn lstat(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
+    fn lstat64(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
+    fn fstatat(dir: c_int, path: Path, out: Any, flags: c_int) -> c_int { path, true, FILES => -1 }
+    fn fstatat64(dir: c_int, path: Path, out: Any, flags: c_int) -> c_int { path, true, FILES => -1 }
+    fn statfs(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
+    fn statvfs(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
+    fn access(path: Path, mode: c_int) -> c_int { path, true, FILES => -1 }
+    fn faccessat(dir: c_int, path: Path, mode: c_int, flags: c_int) -> c_int { path, true, FILES => -1 }
+    fn readlink(path: Path, out: Any, len: usize) -> isize { path, true, FILES => -1 }
+    fn realpath(path: Path, out: Any) -> Any {
+        // Before glibc 2.36, `dlsym` finds a version that cannot allocate its result.
+        path, true, FILES => ptr::null_mut(), unless (out.is_null() && !refuses("realpath", unsafe { text(path) }, true, FILES))
+            .then(|| next!(canonicalize_file_name(path: Path) -> Any))
+    }
+    fn creat(path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn creat64(path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn mkstemp(path: Path) -> c_int { path, false, FILES => -1 }
+    fn mkdtemp(path: Path) -> Any { path, false, FILES => ptr::null_mut() }
+    fn tmpfile() -> Any { NO_PATH, false, FILES => ptr::null_mut() }
+    fn shm_open(path: Path, flags: c_int, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn mkdir(path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn mkdirat(dir: c_int, path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn mkfifo(path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn rmdir(path: Path) -> c_int { path, false, FILES => -1 }
+    fn remove(path: Path) -> c_int { path, false, FILES => -1 }
+    fn unlink(path: Path) -> c_int { path, false, FILES => -1 }
+    fn unlinkat(dir: c_int, path: Path, flags: c_int) -> c_int { path, false, FILES => -1 }
+    fn rename(from: Path, to: Path) -> c_int { from, false, FILES => -1 }
+    fn renameat(dir: c_int, from: Path, to_dir: c_int, to: Path) -> c_int { from, false, FILES => -1 }
+    fn renameat2(dir: c_int, from: Path, to_dir: c_int, to: Path, flags: c_uint) -> c_int { from, false, FILES => -1 }
+    fn link(from: Path, to: Path) -> c_int { to, false, FILES => -1 }
+    fn linkat(dir: c_int, from: Path, to_dir: c_int, to: Path, flags: c_int) -> c_int { to, false, FILES => -1 }
+    fn symlink(from: Path, to: Path) -> c_int { to, false, FILES => -1 }
+    fn symlinkat(from: Path, dir: c_int, to: Path) -> c_int { to, false, FILES => -1 }
+    fn truncate(path: Path, len: i64) -> c_int { path, false, FILES => -1 }
+    fn chmod(path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn chown(path: Path, user: c_uint, group: c_uint) -> c_int { path, false, FILES => -1 }
+    fn utimensat(dir: c_int, path: Path, times: Any, flags: c_int) -> c_int { path, false, FILES => -1 }
+    fn chdir(path: Path) -> c_int { path, false, FILES => -1 }
+    fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int { NO_PATH, false, SOCKETS => -1 }
+    fn epoll_create1(flags: c_int) -> c_int { NO_PATH, false, SOCKETS => -1 }
+    fn getifaddrs(out: Any) -> c_int { NO_PATH, false, SOCKETS => -1 }
+    fn getaddrinfo(name: Path, service: Path, hints: Any, out: Any) -> c_int { name, false, NAMES => libc::EAI_SYSTEM }
+    fn fork() -> libc::pid_t { NO_PATH, false, PROGRAMS => -1 }
+    fn posix_spawn(pid: Any, path: Path, files: Any, attributes: Any, arguments: Any, variables: Any) -> c_int {
+        path, false, PROGRAMS => libc::EPERM
+    }
+    fn posix_spawnp(pid: Any, path: Path, files: Any, attributes: Any, arguments: Any, variables: Any) -> c_int {
+        path, false, PROGRAMS => libc::EPERM
+    }
+    fn execvp(path: Path, arguments: Any) -> c_int { path, false, PROGRAMS => -1 }
+    fn system(command: Path) -> c_int { command, false, PROGRAMS => -1 }
+    fn popen(command: Path, mode: Path) -> Any { command, false, PROGRAMS => ptr::null_mut() }
     fn pthread_create(
         thread: *mut pthread_t,
         attributes: *const pthread_attr_t,
         main: extern "C" fn(*mut c_void) -> *mut c_void,
         argument: *mut c_void
-    ) -> c_int { NO_PATH, THREADS => libc::EPERM }
-    fn nanosleep(duration: *const timespec, rest: *mut timespec) -> c_int { NO_PATH, SLEEPS => 0 }
+    ) -> c_int { NO_PATH, false, THREADS => libc::EPERM }
+    fn sleep(seconds: c_uint) -> c_uint { NO_PATH, false, SLEEPS => 0 }
+    fn usleep(micros: c_uint) -> c_int { NO_PATH, false, SLEEPS => 0 }
+    fn nanosleep(duration: *const timespec, rest: *mut timespec) -> c_int { NO_PATH, false, SLEEPS => 0 }
     fn clock_nanosleep(clock: clockid_t, flags: c_int, duration: *const timespec, rest: *mut timespec) -> c_int {
-        NO_PATH, SLEEPS => 0
+        NO_PATH, false, SLEEPS => 0
     }
 }
 
@@ -268,17 +328,42 @@ refuse! {
 /// If the program calls other definitions of these functions. A simulation would then depend on
 /// more than its seed.
 pub(crate) fn install() {
-    PROGRAM.get_or_init(|| {
-        std::env::current_exe().map_or_else(|_| Vec::new(), |program| program.as_os_str().as_bytes().to_vec())
-    });
+    paths::find_program();
     let ours: Syscall = syscall;
     let syscall = ("syscall", ours as *const c_void, libc::syscall as *const c_void);
     let getpid = ("getpid", getpid as *const c_void, libc::getpid as *const c_void);
     let exit = ("exit", exit as *const c_void, libc::exit as *const c_void);
+    let time = ("time", time as *const c_void, libc::time as *const c_void);
     // Taking their addresses also makes the linker keep the functions.
-    for (name, ours, linked) in definitions().into_iter().chain([syscall, getpid, exit]) {
+    for (name, ours, linked) in definitions().into_iter().chain([syscall, getpid, exit, time]) {
         assert!(ptr::eq(ours, linked), "`{name}` is linked to {linked:?}, not to the function of `sim` at {ours:?}");
     }
+}
+
+/// Sets the variables that keep the workers' libraries away from the host: the time zone is UTC, and the Antithesis SDK
+/// reports to [`sdk`]. Call it before the program starts threads that read variables.
+pub(crate) fn set_variables() {
+    sdk::keep_early_messages();
+    for (name, value) in [("TZ", ""), sdk::VARIABLE] {
+        // SAFETY: see above. Rust's own readers take the same lock as this call.
+        unsafe { std::env::set_var(name, value) };
+    }
+}
+
+/// libc's `time`, which follows the clock of the process.
+#[unsafe(no_mangle)]
+#[inline(never)]
+unsafe extern "C" fn time(out: *mut libc::time_t) -> libc::time_t {
+    if !IN_SIMULATION.get() {
+        return next!(time(out: *mut libc::time_t) -> libc::time_t);
+    }
+    let mut now = timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: madsim fills `now`, and the caller passes null or a valid pointer.
+    unsafe {
+        libc::clock_gettime(libc::CLOCK_REALTIME, &mut now);
+        out.as_mut().into_iter().for_each(|out| *out = now.tv_sec);
+    }
+    now.tv_sec
 }
 
 /// libc's `getpid`, which gives each simulated process a constant number.
@@ -303,6 +388,18 @@ pub extern "C" fn exit(status: c_int) -> ! {
     unsafe { mem::transmute::<*mut c_void, extern "C" fn(c_int) -> !>(NEXT.get(c"exit"))(status) }
 }
 
+/// The calls that libraries make through `syscall`, because libc had no function for them until recently, or still has none.
+const REFUSED_SYSTEM_CALLS: [(c_long, &str, &str); 8] = [
+    (libc::SYS_openat, "openat", FILES),
+    (libc::SYS_openat2, "openat2", FILES),
+    (libc::SYS_renameat2, "renameat2", FILES),
+    (libc::SYS_io_uring_setup, "io_uring_setup", FILES),
+    (libc::SYS_socket, "socket", SOCKETS),
+    (libc::SYS_clone, "clone", PROGRAMS),
+    (libc::SYS_clone3, "clone3", PROGRAMS),
+    (libc::SYS_clock_gettime, "syscall(SYS_clock_gettime)", "use `Env::now`, or `std::time`"),
+];
+
 type Syscall = unsafe extern "C" fn(c_long, c_long, c_long, c_long, c_long, c_long, c_long) -> c_long;
 
 /// libc's `syscall`, with `SYS_getrandom` answered by `getrandom`.
@@ -326,6 +423,12 @@ pub unsafe extern "C" fn syscall(
     if number == libc::SYS_getrandom && SEEDED.load(Ordering::Relaxed) {
         // SAFETY: these are the arguments of `getrandom`: a buffer, its length, flags.
         return unsafe { libc::getrandom(a as *mut c_void, b as usize, c as u32) } as c_long;
+    }
+    if IN_SIMULATION.get()
+        && let Some((_, name, advice)) = REFUSED_SYSTEM_CALLS.iter().find(|(refused, ..)| *refused == number)
+        && refuses(name, None, false, advice)
+    {
+        return -1;
     }
     let next = NEXT.get(c"syscall");
     // SAFETY: `next` is libc's `syscall`, and the caller passes the arguments of system call

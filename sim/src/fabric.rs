@@ -57,8 +57,8 @@ pub(crate) enum Arrival {
     Request(Arc<Attempt>),
     Answer(Arc<Attempt>, Option<(Arc<Pipe>, Arc<Pipe>)>),
     /// Tells the process that sends through the first pipe and receives from the second that the
-    /// connection is broken.
-    Reset(Arc<Pipe>, Arc<Pipe>),
+    /// connection is broken. Its receiver then gets this error.
+    Reset(Arc<Pipe>, Arc<Pipe>, Broken),
     /// Tells the process that sends through this pipe that the other side has closed the connection.
     Closed(Arc<Pipe>),
     /// Tells the process that sends through the first pipe and receives from the second that
@@ -297,7 +297,7 @@ impl Core {
 
     /// Delivers a packet at the other end of its pipe.
     pub(crate) fn deliver(self: &Arc<Self>, pipe: &Arc<Pipe>, packet: Packet) {
-        if !pipe.to.is_alive() {
+        if !pipe.to.is_alive() || (!pipe.from.is_alive() && pipe.state.lock().loses_rest) {
             return self.drop_packet(pipe, &packet);
         }
         let ordered = pipe.delivery == Delivery::Ordered;
@@ -339,10 +339,10 @@ impl Core {
         let (from, to) = match &arrival {
             // Each side notices the silence by itself.
             Arrival::Silence(out, _) => (out.from.process, None),
-            Arrival::Reset(out, _) | Arrival::Closed(out) if out.is_forgotten() => return,
+            Arrival::Reset(out, ..) | Arrival::Closed(out) if out.is_forgotten() => return,
             Arrival::Request(attempt) => (attempt.from.process, attempt.to),
             Arrival::Answer(attempt, _) => (attempt.to.unwrap_or(ProcessId::SIMULATOR), Some(attempt.from.process)),
-            Arrival::Reset(out, _) | Arrival::Closed(out) => (out.to.process, Some(out.from.process)),
+            Arrival::Reset(out, ..) | Arrival::Closed(out) => (out.to.process, Some(out.from.process)),
         };
         if let Some(to) = to
             && self.fabric.is_blocked(from, to, &self.fabric.link(from, to))
@@ -352,9 +352,9 @@ impl Core {
         match arrival {
             Arrival::Request(attempt) => self.answer(attempt),
             Arrival::Answer(attempt, pipes) => self.take_answer(&attempt, pipes),
-            Arrival::Reset(out, input) => {
+            Arrival::Reset(out, input, ending) => {
                 out.end_sending(Broken::Reset);
-                input.end_receiving(Broken::Reset);
+                input.end_receiving(ending);
                 self.connection_step(&out, ConnectionChange::Reset);
             }
             Arrival::Closed(out) => {

@@ -38,9 +38,14 @@ const SMALL_BYTES_MAX: usize = 2 << 10;
 const LARGE_STEP: usize = 512;
 const CLASSES: usize = class_of(BLOCK_BYTES_MAX) + 1;
 
-/// The bytes that are mapped at [`BASE`], and those that are divided into blocks.
+/// A heap of this size merges its free blocks before it grows.
+const FIRST_MERGE_BYTES: usize = 16 << 20;
+
+/// A failed request above this size is the mistake of its process, such as a corrupt length.
+const MODEST_BYTES_MAX: usize = 256 << 20;
+
+/// The bytes that are mapped at [`BASE`].
 static MAPPED: AtomicUsize = AtomicUsize::new(0);
-static USED: AtomicUsize = AtomicUsize::new(0);
 
 /// Whether an allocation of a run has failed. An abort then says nothing about the process that was running.
 static IS_EXHAUSTED: AtomicBool = AtomicBool::new(false);
@@ -50,6 +55,12 @@ thread_local! {
     static IS_OWNER: Cell<bool> = const { Cell::new(false) };
     /// The last freed block of each size. Each holds the address of the one before.
     static FREED: [Cell<*mut u8>; CLASSES] = const { [const { Cell::new(ptr::null_mut()) }; CLASSES] };
+    /// The addresses from which new blocks are cut.
+    static UNUSED: Cell<(usize, usize)> = const { Cell::new((0, 0)) };
+    /// Further such ranges, which merging has made.
+    static MERGED: Cell<Vec<(usize, usize)>> = const { Cell::new(Vec::new()) };
+    /// The size of the heap at which it merges next.
+    static MERGE_AT: Cell<usize> = const { Cell::new(FIRST_MERGE_BYTES) };
 }
 
 /// The bytes in front of each allocation.
@@ -97,6 +108,13 @@ fn grow() -> bool {
     // SAFETY: the advice changes no content. Each run begins with an empty heap, so huge pages save many faults.
     unsafe { libc::madvise(ptr::without_provenance_mut(end), bytes, libc::MADV_HUGEPAGE) };
     MAPPED.fetch_add(bytes, Relaxed);
+    // Blocks begin and end `HEADER_BYTES` before a multiple of `STEP`.
+    let (start, old_end) = UNUSED.get();
+    let start = if old_end == end - HEADER_BYTES { start } else { (end - HEADER_BYTES).max(BASE + HEADER_BYTES) };
+    if old_end != end - HEADER_BYTES {
+        free_range(UNUSED.get());
+    }
+    UNUSED.set((start, end + bytes - HEADER_BYTES));
     true
 }
 
@@ -144,12 +162,60 @@ pub(crate) fn allocate(bytes: usize, align: usize) -> Option<*mut c_void> {
 }
 
 fn new_block(bytes: usize) -> Option<*mut u8> {
-    let start = USED.load(Relaxed) + STEP - HEADER_BYTES;
-    if start + bytes > MAPPED.load(Relaxed) && !grow() {
+    if UNUSED.get().0 + bytes > UNUSED.get().1 && !task::outside_process(find_room) {
         return None;
     }
-    USED.store(USED.load(Relaxed) + bytes, Relaxed);
-    Some(ptr::with_exposed_provenance_mut(BASE + start))
+    let (start, end) = UNUSED.get();
+    UNUSED.set((start + bytes, end));
+    Some(ptr::with_exposed_provenance_mut(start))
+}
+
+/// Makes [`UNUSED`] large enough for any block.
+#[cold]
+fn find_room() -> bool {
+    let (mut ranges, mapped) = (MERGED.take(), MAPPED.load(Relaxed));
+    if ranges.is_empty() && mapped >= MERGE_AT.get() {
+        ranges = merge_free_blocks();
+        // Without this, a fragmented heap would merge at each step of its growth.
+        if ranges.iter().map(|(start, end)| end - start).sum::<usize>() < mapped / 4 {
+            MERGE_AT.set(mapped + mapped / 2);
+        }
+    }
+    let range = ranges.pop();
+    MERGED.set(ranges);
+    range.map(|range| free_range(UNUSED.replace(range))).is_some() || grow()
+}
+
+/// Joins adjacent free blocks, so that they can serve other sizes. Returns the ranges that fit any block.
+fn merge_free_blocks() -> Vec<(usize, usize)> {
+    let mut ranges = Vec::new();
+    for class in 0..CLASSES {
+        let mut block = FREED.with(|freed| freed[class].replace(ptr::null_mut()));
+        while !block.is_null() {
+            ranges.push((block.expose_provenance(), block.addr() + bytes_of(class)));
+            // SAFETY: a free block begins with the address of the next one.
+            block = unsafe { block.cast::<*mut u8>().read() };
+        }
+    }
+    ranges.sort_unstable();
+    ranges.dedup_by(|next, merged| {
+        let is_adjacent = merged.1 == next.0;
+        merged.1 = if is_adjacent { next.1 } else { merged.1 };
+        is_adjacent
+    });
+    ranges.extract_if(.., |(start, end)| *end - *start < BLOCK_BYTES_MAX).for_each(free_range);
+    ranges
+}
+
+/// Cuts a range that holds no allocation into free blocks. It must be shorter than the largest block.
+fn free_range((mut start, end): (usize, usize)) {
+    while start < end {
+        let class = class_of(end - start + 1) - 1;
+        let block = ptr::with_exposed_provenance_mut::<u8>(start);
+        // SAFETY: the range is mapped and unused, and its length is a multiple of `STEP`.
+        FREED.with(|freed| unsafe { block.cast::<*mut u8>().write(freed[class].replace(block)) });
+        start += bytes_of(class);
+    }
 }
 
 /// Frees an allocation.
@@ -175,8 +241,8 @@ unsafe fn usable_bytes(allocation: *mut c_void) -> usize {
     bytes_of(header.class as usize) - header.offset as usize
 }
 
-fn note_failure(allocation: *mut c_void) -> *mut c_void {
-    if allocation.is_null() && IS_OWNER.get() {
+fn note_failure(bytes: usize, allocation: *mut c_void) -> *mut c_void {
+    if allocation.is_null() && IS_OWNER.get() && bytes <= MODEST_BYTES_MAX {
         IS_EXHAUSTED.store(true, Relaxed);
     }
     allocation
@@ -204,8 +270,9 @@ macro_rules! next {
 // from, which its address shows.
 
 unsafe extern "C" fn our_malloc(bytes: usize) -> *mut c_void {
-    allocate(bytes, STEP)
-        .unwrap_or_else(|| note_failure(unsafe { next!(c"malloc"(bytes: usize) -> *mut c_void, ptr::null_mut()) }))
+    allocate(bytes, STEP).unwrap_or_else(|| {
+        note_failure(bytes, unsafe { next!(c"malloc"(bytes: usize) -> *mut c_void, ptr::null_mut()) })
+    })
 }
 
 unsafe extern "C" fn our_calloc(count: usize, bytes: usize) -> *mut c_void {
@@ -213,7 +280,7 @@ unsafe extern "C" fn our_calloc(count: usize, bytes: usize) -> *mut c_void {
         let total = count.saturating_mul(bytes);
         let ours = allocate(total, STEP).inspect(|allocation| allocation.cast::<u8>().write_bytes(0, total));
         ours.unwrap_or_else(|| {
-            note_failure(next!(c"calloc"(count: usize, bytes: usize) -> *mut c_void, ptr::null_mut()))
+            note_failure(total, next!(c"calloc"(count: usize, bytes: usize) -> *mut c_void, ptr::null_mut()))
         })
     }
 }
@@ -245,7 +312,10 @@ unsafe extern "C" fn our_realloc(old: *mut c_void, bytes: usize) -> *mut c_void 
         if old.is_null() {
             return our_malloc(bytes);
         } else if !contains(old) {
-            return note_failure(next!(c"realloc"(old: *mut c_void, bytes: usize) -> *mut c_void, ptr::null_mut()));
+            return note_failure(
+                bytes,
+                next!(c"realloc"(old: *mut c_void, bytes: usize) -> *mut c_void, ptr::null_mut()),
+            );
         }
         let usable = usable_bytes(old);
         if (usable / 2..=usable).contains(&bytes) {
@@ -321,6 +391,14 @@ mod tests {
             assert!(bytes[..kept].iter().all(|byte| *byte == fill), "{length}");
         }
         assert!(!is_ours(bytes.as_ptr()));
+
+        // Each round needs 4 MiB in blocks of another size, and a few of its blocks stay.
+        let mut kept = Vec::new();
+        for (fill, size) in (0..40).zip((1_000..).step_by(600)) {
+            kept.push((fill, black_box(vec![vec![fill; size]; (4 << 20) / size]).swap_remove(7)));
+        }
+        assert!(kept.iter().all(|(fill, block)| is_ours(block.as_ptr()) && block.iter().all(|byte| byte == fill)));
+        assert!(MAPPED.load(Relaxed) <= 2 * FIRST_MERGE_BYTES);
         task::leave();
     }
 }

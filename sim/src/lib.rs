@@ -88,12 +88,14 @@
 //! |---|---|---|
 //! | `std::fs`, C's `open` and `fopen` | refused | `Env::disk` |
 //! | `std::net`, C's `socket` | refused | `Env::net` |
+//! | `std::process::Command`, C's `fork`, `getaddrinfo` | refused | |
+//! | `/proc`, `/sys`, the local time zone | absent: one CPU, and UTC | |
 //! | `std::thread::spawn` | panics | `Env::spawn` |
 //! | `std::thread::sleep` | returns at once | `Env::sleep` |
 //! | `std::process::exit` and `abort` | fail the run in a worker, and otherwise end the program | return an error |
 //! | tokio's tasks, timers and I/O | panic, because there is no tokio runtime | `Env`, or madsim-tokio |
 //! | `madsim::fs` | fails the run | `Env::disk` |
-//! | `SystemTime`, `Instant` | follow the clock of the process | |
+//! | `SystemTime`, `Instant`, C's `time` | follow the clock of the process | |
 //! | `rand`, `getrandom` | seeded | `Env::rng` |
 //! | order of a `HashMap` | depends on the seed | `BTreeMap`, if the order matters |
 //! | `tokio::select!`, `tokio::sync::watch`, foldhash | repeat in a worker, and **differ from run to run** elsewhere | |

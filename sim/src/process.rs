@@ -36,10 +36,12 @@ use crate::{
     simulation::Core,
 };
 
+mod excuses;
 mod handle;
 mod holds;
 mod supervisor;
 
+pub(crate) use excuses::{Injected, InjectedErrors};
 use handle::spawn_on;
 pub use handle::{Handle, Task};
 pub use holds::TaskHold;
@@ -132,6 +134,8 @@ pub(crate) struct Incarnation {
     pub(crate) process: ProcessId,
     pub(crate) number: u32,
     alive: AtomicBool,
+    has_lost_power: AtomicBool,
+    pub(crate) injected: InjectedErrors,
     stop: Mutex<(bool, Vec<Waker>)>,
     node: NodeHandle,
     spawned: AtomicU32,
@@ -141,6 +145,10 @@ pub(crate) struct Incarnation {
 impl Incarnation {
     pub(crate) fn is_alive(&self) -> bool {
         self.alive.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_lost_power(&self) -> bool {
+        self.has_lost_power.load(Ordering::Relaxed)
     }
 }
 
@@ -167,6 +175,7 @@ struct State {
     failures: Vec<ProcessFailure>,
     waiting: Vec<Waker>,
     supervised: Option<supervisor::Watch>,
+    excuse: Option<excuses::Excuse>,
     /// Grows when the test or the supervisor acts on the process. A queued restart with an older
     /// value is ignored.
     touched: u64,
@@ -282,6 +291,8 @@ impl Process {
                 process: self.cell.id,
                 number: state.incarnations,
                 alive: AtomicBool::new(true),
+                has_lost_power: AtomicBool::new(false),
+                injected: InjectedErrors::default(),
                 stop: Mutex::default(),
                 node,
                 spawned: AtomicU32::new(0),
@@ -324,6 +335,9 @@ impl Process {
     /// Cuts the power of the machine: kills the process and loses unsynced writes. `keep` chooses
     /// which of them survive.
     pub fn crash(&self, keep: CrashKeep) {
+        if let Some(incarnation) = &self.cell.state.lock().incarnation {
+            incarnation.has_lost_power.store(true, Ordering::Relaxed);
+        }
         self.kill();
         let (mut losses, now_ns) = (self.core.losses.lock(), self.core.queue.now_ns());
         let (other, description) = losses.begin(&self.cell.name, now_ns);
@@ -447,8 +461,8 @@ impl Process {
         self.core.step(incarnation.process, incarnation.number, Event::Process(ProcessEvent::Exited(cause.clone())));
         self.core.reset_all_of(incarnation);
         waiting.into_iter().for_each(Waker::wake);
-        let restarts = self.supervise(incarnation, &cause);
-        if matches!(cause, Cause::Panicked { .. }) || matches!(cause, Cause::Failed(_)) && !restarts {
+        let is_handled = self.excuse(incarnation, &cause) || self.supervise(incarnation, &cause);
+        if matches!(cause, Cause::Panicked { .. }) || matches!(cause, Cause::Failed(_)) && !is_handled {
             let (process, true_ns) = (self.cell.name.clone(), self.core.queue.now_ns());
             let mut state = self.cell.state.lock();
             let started_at = state.main.as_ref().map_or_else(Location::caller, |(_, place)| *place);
@@ -463,7 +477,8 @@ impl Process {
     pub(crate) fn end_with_world(&self) {
         self.stop_supervising();
         self.kill();
-        self.cell.state.lock().main = None;
+        let mut state = self.cell.state.lock();
+        (state.main, state.excuse) = (None, None);
     }
 }
 

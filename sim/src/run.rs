@@ -36,7 +36,11 @@ pub use recorder::Recorder;
 pub use roles::ROLES;
 pub use steps::{ActiveFault, Actor, Busy, Steps};
 
-use crate::{End, Simulation, World, event::Direction, fabric::sockets::UNREACHABLE_STEPS};
+use crate::{
+    End, Simulation, World,
+    event::{Cause, Direction},
+    fabric::sockets::{SOCKET_GAPS, UNREACHABLE_STEPS},
+};
 
 /// One run of a plan.
 pub struct Run<S: System> {
@@ -125,7 +129,8 @@ where
     let world = if wants_frames { world.describe_frames(config.describe_frame) } else { world };
     let hashes = !options.without_hash || wants_frames || options.redraw.is_some();
     let mut world = if hashes { world } else { world.without_hash() };
-    world.log = log;
+    // The store's log lines have no effects, and it has many.
+    (world.log, world.evaluates_logs) = (log, !S::MANAGES_PROCESSES);
     let losses = world.losses.clone();
     losses.lock().wanted.clone_from(&options.losses);
     let uses_sockets = Arc::new(AtomicBool::new(false));
@@ -162,8 +167,9 @@ where
     recorded.failures.truncate(1);
     if uses_sockets.load(Relaxed) {
         let term = Term::new(Term::UNREACHABLE_STEPS, &[&["madsim's sockets"][..], &UNREACHABLE_STEPS].concat());
-        recorded.evidence.set(Row::Gap(term), 1);
+        recorded.evidence.extend([term, Term::of_words(SOCKET_GAPS)].map(|term| (Row::Gap(term), 1)));
     }
+    recorder.add_evidence_to(&mut recorded.evidence);
     let lines = ended.trace.lines().map(|lines| lines.join("\n") + "\n").unwrap_or_default();
     // A checker may only have seen the consequences of an earlier panic, so the earliest failure is the verdict.
     if let Some(first) = judged_by_system.first()
@@ -176,7 +182,10 @@ where
     }
     // A process that has failed is often the reason why the run did not end as it should.
     let failure = failed::failure(&ended.refused_calls, judged_by_system, &config.nodes).or(failure(ended.end));
-    let outcome = Outcome::new(&plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded);
+    let mut outcome = Outcome::new(&plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded);
+    if let Some(Cause::Panicked { location, .. }) = judged_by_system.first().map(|failure| &failure.cause) {
+        failed::add_place(&mut outcome, location);
+    }
     let losses = std::mem::take(&mut losses.lock().happened);
     options.write_files(Outcome { losses, ..outcome }, events.as_deref(), lines.as_bytes())
 }

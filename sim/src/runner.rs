@@ -24,6 +24,8 @@ mod phases;
 pub(crate) mod progress;
 pub mod random;
 mod state;
+mod times;
+mod upgrade;
 
 pub use self::{
     action::{Action, DiskFault, FilterAction, MessageKind, Operation, Release},
@@ -33,5 +35,6 @@ pub use self::{
     phases::phases,
     state::{OPERATOR, Runner},
 };
+pub(crate) use self::{machine::returns_error, times::Times};
 #[cfg(doc)]
 use harness::System;

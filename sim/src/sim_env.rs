@@ -83,29 +83,50 @@ macro_rules! same_methods {
     };
 }
 
+/// Like `same_methods`, for calls on paths that take effect even if their future is dropped.
+macro_rules! changes_of_names {
+    ($($name:ident($($path:ident),*)),*) => {
+        $(fn $name<'a>(&'a self, $($path: &'a str),*) -> BoxFuture<'a, io::Result<()>> {
+            let (disk, $($path),*) = (self.clone(), $($path.to_owned()),*);
+            self.uncancellable(async move { disk.$name($(&$path),*).await })
+        })*
+    };
+}
+
+/// Like `same_methods`, for calls on a file that take effect even if their future is dropped.
+macro_rules! changes_of_content {
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
+        $(fn $name(&self, $($argument: $type),*) -> BoxFuture<'_, io::Result<$result>> {
+            let file = self.clone();
+            self.disk.uncancellable(async move { file.$name($($argument),*).await })
+        })*
+    };
+}
+
 impl env::Disk for Disk {
     fn open<'a>(&'a self, path: &'a str, how: Open) -> BoxFuture<'a, io::Result<Arc<dyn env::File>>> {
-        Box::pin(async move { Ok(Arc::new(Disk::open(self, path, how).await?) as Arc<dyn env::File>) })
+        let (disk, path) = (self.clone(), path.to_owned());
+        self.uncancellable(async move { Ok(Arc::new(disk.open(&path, how).await?) as Arc<dyn env::File>) })
     }
 
     same_methods! {
-        create_dir(path: &'a str) -> ();
         list(path: &'a str) -> Vec<String>;
-        rename(from: &'a str, to: &'a str) -> ();
-        remove(path: &'a str) -> ();
-        remove_dir(path: &'a str) -> ();
         stat(path: &'a str) -> Option<Stat>;
-        sync_dir(path: &'a str) -> ();
     }
+
+    changes_of_names!(create_dir(path), rename(from, to), remove(path), remove_dir(path), sync_dir(path));
 }
 
 impl env::File for File {
     same_methods! {
         read_at(offset: u64, len: usize) -> Bytes;
+        len() -> u64;
+    }
+
+    changes_of_content! {
         write_at(offset: u64, data: Bytes) -> ();
         append(data: Bytes) -> u64;
         truncate(len: u64) -> ();
-        len() -> u64;
         sync() -> ();
     }
 }
@@ -148,6 +169,7 @@ fn unsent(broken: Broken) -> io::Error {
 
 impl env::FrameSender for Sender {
     fn send(&self, frame: Bytes) -> io::Result<()> {
+        env::check_frame(&frame)?;
         Sender::send(self, frame).map_err(unsent)
     }
 

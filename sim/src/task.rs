@@ -11,7 +11,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use crate::{clock::std_time, panics, process::ProcessId};
+use crate::{clock::std_time, entropy::sdk, panics, process::ProcessId};
 
 thread_local! {
     static POLLED: Cell<Option<TaskId>> = const { Cell::new(None) };
@@ -46,9 +46,12 @@ pub(crate) fn enter(task: TaskId) {
 /// Ends the poll.
 #[inline]
 pub(crate) fn leave() {
-    POLLED.set(None);
+    let polled = POLLED.take();
     IN_PROCESS.set(false);
     std_time::show(ProcessId::SIMULATOR);
+    if let Some(task) = polled {
+        sdk::collect(task.process);
+    }
 }
 
 /// The task that is being polled.

@@ -51,6 +51,8 @@ pub struct World {
     pub(crate) file_describer: Option<FileDescriber>,
     /// The subscriber for log lines, instead of the global one.
     pub(crate) log: Option<Dispatch>,
+    /// Whether the arguments of all log lines are evaluated, so that the log's filter cannot change the run.
+    pub(crate) evaluates_logs: bool,
 }
 
 /// A test that returns nothing.
@@ -165,6 +167,7 @@ impl World {
             frame_describer: None,
             file_describer: None,
             log: None,
+            evaluates_logs: false,
         }
     }
 
@@ -277,7 +280,7 @@ impl World {
 
     fn run_here(mut self, body: Test) -> WorldOutcome<()> {
         panics::install_hook();
-        let _subscription = spans::subscribe(self.log.take());
+        let _subscription = spans::subscribe(self.log.take(), self.evaluates_logs);
         entropy::enter_simulation();
         let mut runtime = Runtime::with_seed_and_config(self.seed.split("executor").value(), Config::default());
         runtime.add_simulator::<Kills>();

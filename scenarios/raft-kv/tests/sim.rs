@@ -1,6 +1,6 @@
 //! Simulates the store. Run it with `cargo sim`.
 
-#![cfg(madsim)]
+#![cfg(any(madsim, feature = "simulate"))]
 
 use std::{collections::BTreeMap, time::Duration};
 

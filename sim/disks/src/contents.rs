@@ -49,7 +49,8 @@ impl Contents {
         self.stored
     }
 
-    pub(super) fn set_length(&mut self, length: u64) {
+    /// Sets the length. New bytes are zeroes.
+    pub fn set_length(&mut self, length: u64) {
         if length < self.stored {
             self.chunks.truncate(length.div_ceil(CHUNK_BYTES) as usize);
             if let Some(last) = self.chunks.get_mut((length / CHUNK_BYTES) as usize) {
@@ -60,7 +61,8 @@ impl Contents {
         self.length = length;
     }
 
-    pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) {
+    /// Writes bytes, and extends the file if they end behind it.
+    pub fn write(&mut self, offset: u64, bytes: &[u8]) {
         let end = offset + bytes.len() as u64;
         for piece in pieces(offset..end) {
             let (index, start) = ((piece.start / CHUNK_BYTES) as usize, (piece.start % CHUNK_BYTES) as usize);
@@ -69,10 +71,10 @@ impl Contents {
                 self.chunks.resize(index + 1, Chunk::default());
             }
             let chunk = Arc::make_mut(&mut self.chunks[index].0);
-            if chunk.len() < start + new.len() {
-                chunk.resize(start + new.len(), 0);
-            }
-            chunk[start..start + new.len()].copy_from_slice(new);
+            chunk.resize(chunk.len().max(start), 0);
+            let (overwritten, appended) = new.split_at(new.len().min(chunk.len() - start));
+            chunk[start..start + overwritten.len()].copy_from_slice(overwritten);
+            chunk.extend_from_slice(appended);
         }
         self.stored = self.stored.max(end);
         self.length = self.length.max(end);
@@ -111,10 +113,16 @@ impl Contents {
 
     /// All bytes.
     pub fn to_vec(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.length as usize);
-        for piece in pieces(0..self.length) {
+        self.read(0, self.length)
+    }
+
+    /// Returns up to `length` bytes at `offset`.
+    pub fn read(&self, offset: u64, length: u64) -> Vec<u8> {
+        let [start, end] = [offset, offset.saturating_add(length)].map(|at| at.min(self.length));
+        let mut bytes = Vec::with_capacity((end - start) as usize);
+        for piece in pieces(start..end) {
             bytes.extend_from_slice(self.part(&piece));
-            bytes.resize(piece.end as usize, 0);
+            bytes.resize((piece.end - start) as usize, 0);
         }
         bytes
     }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{DIRECTORY, Disk, Inode, Name, Node, PAGE, Through};
+use super::{Contents, DIRECTORY, Disk, Inode, Name, Node, PAGE, Through};
 
 /// ext4 writes its journal to the disk after this time, even if no program asks for it.
 pub const COMMITTED_AFTER: Duration = Duration::from_secs(6);
@@ -30,10 +30,9 @@ impl Disk {
 
     /// A file or a directory, with its durable bytes. A renamed file may have replaced another, by the change
     /// with this number.
-    pub fn has_file(&mut self, inode: Inode, is_directory: bool, bytes: Vec<u8>, replaced: u64) {
+    pub fn has_file(&mut self, inode: Inode, is_directory: bool, durable: Contents, replaced: u64) {
         let mode = if is_directory { DIRECTORY | 0o755 } else { 0o100_644 };
-        let mut node = Node { mode, length: bytes.len() as u64, replaced: replaced * PARTS, ..Node::default() };
-        node.durable.write(0, &bytes);
+        let node = Node { mode, length: durable.length(), durable, replaced: replaced * PARTS, ..Node::default() };
         self.nodes.insert(inode, node);
     }
 
@@ -59,7 +58,7 @@ impl Disk {
     }
 
     /// The bytes of a file without pending changes.
-    pub fn bytes(&self, inode: Inode) -> Option<Vec<u8>> {
-        self.nodes.get(&inode).map(|node| node.durable.to_vec())
+    pub fn bytes(&self, inode: Inode) -> Option<&Contents> {
+        self.nodes.get(&inode).map(|node| &node.durable)
     }
 }

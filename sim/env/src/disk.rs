@@ -37,6 +37,8 @@ pub enum Stat {
 /// [`File::sync`] makes written bytes durable. [`Disk::sync_dir`] makes the names in a directory
 /// durable, after files in it were created, renamed or removed.
 ///
+/// A call that has begun takes effect even if its future is dropped. A write that fails may have stored a prefix.
+///
 /// Errors have the kinds that the operating system gives them: `NotFound`, `AlreadyExists`,
 /// `StorageFull`, `DirectoryNotEmpty`. EIO has no kind of its own.
 pub trait Disk: Send + Sync {

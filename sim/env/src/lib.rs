@@ -65,7 +65,7 @@ pub use crate::{
     clock::{Clock, Instant},
     disk::{Disk, File, Open, Stat, read_exact_at},
     event::{EventSink, NamedEvent},
-    net::{Connection, Delivery, FrameReceiver, FrameSender, Listener, Net, SILENCE_MAX},
+    net::{Connection, Delivery, FRAME_BYTES_MAX, FrameReceiver, FrameSender, Listener, Net, SILENCE_MAX, check_frame},
     process::{IoBytes, IoStats, Rng, Spawn, Task},
 };
 

@@ -108,6 +108,7 @@ impl MemorySender {
 
 impl FrameSender for MemorySender {
     fn send(&self, frame: Bytes) -> io::Result<()> {
+        crate::check_frame(&frame)?;
         self.check()?;
         let len = frame.len();
         self.queue.bytes.fetch_add(len, Ordering::Relaxed);

@@ -14,6 +14,19 @@ use crate::BoxFuture;
 /// A connection on which nothing passes for so long is broken, for both sides. Keepalives find it out.
 pub const SILENCE_MAX: Duration = Duration::from_secs(13);
 
+/// The largest frame.
+pub const FRAME_BYTES_MAX: usize = 64 << 20;
+
+/// Returns `InvalidInput` for a frame that no [`FrameSender`] may accept.
+#[inline]
+pub fn check_frame(frame: &[u8]) -> io::Result<()> {
+    if frame.len() <= FRAME_BYTES_MAX {
+        return Ok(());
+    }
+    let detail = format!("the frame has {} bytes; the limit is {FRAME_BYTES_MAX}", frame.len());
+    Err(io::Error::new(io::ErrorKind::InvalidInput, detail))
+}
+
 /// The guarantees of a connection for its frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Delivery {
@@ -44,6 +57,8 @@ pub trait Listener: Send {
 /// * If one side drops its receiver, it discards what arrives. The other side can go on sending.
 /// * If one side drops both, the other side still receives the frames that were sent before. Its
 ///   own sends fail after a while.
+/// * If a process exits or is killed, the other side gets either error. So `UnexpectedEof` does not mean that a
+///   transfer is complete. Frames are lost if more than 64 KiB were under way.
 ///
 /// The module [`contract`](crate::contract) tests these rules.
 pub struct Connection {
@@ -56,7 +71,7 @@ pub struct Connection {
 /// Sends frames.
 pub trait FrameSender: Send + Sync {
     /// Queues a frame. It returns `ConnectionReset` once the connection is known to be closed or
-    /// broken. A queued frame is lost if the connection breaks later.
+    /// broken, and `InvalidInput` above [`FRAME_BYTES_MAX`]. A queued frame is lost if the connection breaks later.
     fn send(&self, frame: Bytes) -> io::Result<()>;
     /// Bytes in the queue.
     fn queued_bytes(&self) -> usize;

@@ -31,7 +31,6 @@ use serde::Serialize;
 pub use event_file::EventFile;
 #[cfg(feature = "metrics")]
 pub use metrics::{Metric, MetricTable, Metrics, Source};
-pub use net::FRAME_BYTES_MAX;
 #[cfg(feature = "metrics")]
 pub use scrape::serve_metrics;
 

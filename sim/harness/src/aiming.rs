@@ -17,8 +17,8 @@ const TARGETS_MAX: usize = 1_000;
 pub struct Aiming<S: System> {
     /// Returns the fault-free plan to record.
     pub recording_plan: fn() -> Plan<S>,
-    /// Generates the plan for a seed. Callers outside a command have no recording.
-    pub generate: fn(u64, &GenerateOptions, Option<&Recording>) -> Plan<S>,
+    /// Generates the plan for a scenario and a seed.
+    pub generate: fn(&str, u64, &GenerateOptions, &Recording) -> Plan<S>,
     /// Returns the kinds of steps that the generator omits.
     pub left_out: fn() -> Vec<LeftOut>,
 }
@@ -34,6 +34,10 @@ pub struct Recording {
     pub makes_progress: bool,
     /// The kinds of steps that could not have affected the run.
     pub useless_steps: Vec<String>,
+    /// The time until the system was ready and made progress, or 0 if it never did.
+    pub start_up_ns: u64,
+    /// The `eventually` properties that still held at the end.
+    pub lasting_properties: Vec<String>,
 }
 
 /// One kind of event in one process.

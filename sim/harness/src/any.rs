@@ -39,8 +39,8 @@ pub struct AnySystem {
     pub(crate) needs_system_file: bool,
     /// Whether each run needs a fresh process at fixed addresses. See [`System::ISOLATES_RUNS`].
     pub(crate) forks_runs: bool,
-    /// Whether the system is a `sim::Cluster`. Its random plans [need a recording run](System::aiming), `run` includes
-    /// them even if it has scenarios, and each of its checkers must test something in a large campaign.
+    /// Whether the system is a `sim::Cluster`. Its random plans [need a recording run](System::aiming), and `run`
+    /// includes them even if it has scenarios.
     pub(crate) is_declared: bool,
     /// The default real-time limit for one run (`--run-timeout`).
     pub(crate) run_timeout: Duration,
@@ -114,6 +114,11 @@ impl AnySystem {
             backend: S::backend().unwrap_or(&WithoutSystemFile),
             typed: &PhantomData::<S>,
         }))
+    }
+
+    /// Whether users declare the system, so that a search must exercise their declarations.
+    pub(crate) fn has_obligations(&self) -> bool {
+        self.needs_system_file || self.is_declared
     }
 
     /// Returns the name of the scenario that generates random plans.

@@ -131,6 +131,8 @@ pub enum Row {
     /// The system file names this obligation explicitly, and the run could have met it. Once a search has this many
     /// such runs, one must have.
     Required(Term, u64),
+    /// The run met this condition. If it fails, a regression test needs the condition too.
+    Condition(Term),
 }
 
 /// How a client operation ended.
@@ -212,6 +214,16 @@ impl Evidence {
             Row::Gap(term) if term.kind() == Term::UNREACHABLE_STEPS => Some(term),
             _ => None,
         })
+    }
+
+    /// Returns the [conditions](Row::Condition) that the runs met.
+    pub fn conditions(&self) -> impl Iterator<Item = &Term> {
+        self.0.keys().filter_map(|row| if let Row::Condition(term) = row { Some(term) } else { None })
+    }
+
+    /// Removes the conditions that `other` lacks.
+    pub(crate) fn keep_shared_conditions(&mut self, other: &Self) {
+        self.0.retain(|row, _| !matches!(row, Row::Condition(_)) || other.count(row) > 0);
     }
 
     /// Returns the fingerprints of the known failures that the runs hit and continued past.

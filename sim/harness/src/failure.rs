@@ -187,3 +187,23 @@ impl SubjectKind {
         (Self::Assertion, "assertion"),
     ];
 }
+
+/// Whether a message reports corruption or a failed assertion, which only damage to a file excuses. A path or an option
+/// with such a word does not count, and neither does `to avoid corruption`.
+pub fn reports_broken_state(text: &str) -> bool {
+    const ASSERTIONS: [&str; 5] =
+        ["assertion fail", "assertion `", "assertionerror", "assert fail", "failed assertion"];
+    const DENIALS: [&str; 9] = ["no", "not", "0", "without", "avoid", "prevent", "for", "possible", "possibly"];
+
+    let text = text.to_lowercase();
+    let words: Vec<&str> =
+        text.split_whitespace().map(|word| word.trim_matches(|c: char| !c.is_alphanumeric())).collect();
+    let names_corruption = |(index, word): (usize, &&str)| {
+        let is_type = word.contains("corrupt") && (word.ends_with("exception") || word.ends_with("error"));
+        // A noun can follow the denial, as in `to prevent data corruption`.
+        let mut before = words[..index].iter().rev().filter(|word| !["data", "database", "file"].contains(word));
+        let is_denied = before.next().is_some_and(|word| DENIALS.contains(word));
+        is_type || ["corrupt", "corrupted", "corruption"].contains(word) && !is_denied
+    };
+    ASSERTIONS.iter().any(|phrase| text.contains(phrase)) || words.iter().enumerate().any(names_corruption)
+}

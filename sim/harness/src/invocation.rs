@@ -6,8 +6,13 @@
 
 use std::{ffi::OsString, process::Command};
 
+use rustix::process::{Signal, set_parent_process_death_signal};
+
 /// The word after the test's name. A number follows it if the test has started this many simulations before.
 const MARKER: &str = "reenact";
+
+/// The variable with the PID of the test that started a command.
+const TEST_PID_VARIABLE: &str = "REENACT_TEST_PID";
 
 /// A simulation in a test binary.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +32,9 @@ impl SelectedTest {
     /// Returns a command that runs this simulation's command line. Its further arguments are Reenact's.
     pub fn command(&self) -> std::io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["--exact", "--nocapture", "-q"]);
+        command.env(TEST_PID_VARIABLE, std::process::id().to_string());
+        // With more threads, the test runner interrupts a long command with a warning.
+        command.args(["--exact", "--nocapture", "-q", "--test-threads=1"]);
         if std::env::args_os().any(|option| option == "--ignored" || option == "--include-ignored") {
             command.arg("--include-ignored");
         }
@@ -46,6 +53,22 @@ impl SelectedTest {
         let number = marker.to_str()?.strip_prefix(MARKER)?;
         let earlier = if number.is_empty() { 0 } else { number.parse().ok()? };
         Some((Self { name: name.to_str()?.to_owned(), earlier }, dashes + 3))
+    }
+}
+
+/// Ties the command line of a test to the test or the cargo that started it.
+///
+/// The command ends when they end. cargo starts a test in the directory of its package, so the command returns to the
+/// one in which the user typed its paths.
+pub fn follow_parent() {
+    let parent = std::os::unix::process::parent_id();
+    let link = |name: &str| std::fs::read_link(format!("/proc/{parent}/{name}"));
+    let cargo = std::env::var_os("CARGO").and_then(|cargo| std::fs::canonicalize(cargo).ok());
+    let is_of_cargo = cargo.is_some() && cargo == link("exe").ok();
+    if is_of_cargo || std::env::var(TEST_PID_VARIABLE) == Ok(parent.to_string()) {
+        // These calls fail only if the parent is gone.
+        let _ = set_parent_process_death_signal(Some(Signal::KILL));
+        let _ = link("cwd").and_then(std::env::set_current_dir);
     }
 }
 

@@ -18,6 +18,7 @@ pub enum Limit {
     MappedFiles,
     StorageFaults,
     LateLoops,
+    SharedGlobals,
     LogFiles,
     InventedKeys,
     BankTransfers,

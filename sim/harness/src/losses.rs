@@ -15,6 +15,7 @@ use crate::{
     run::{RunOptions, RunStats},
     survival::{DiskModel, Lost, OtherLoss, OtherLosses, PowerLoss},
     system::System,
+    verdict::Class,
 };
 
 /// The maximum number of runs in one search for the lost writes that cause a failure.
@@ -91,13 +92,16 @@ pub fn explain_with<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, effo
         return vec![LEFT_TO_SHRINK.to_owned()];
     }
     let experiment = experiment.about(&original).within(Budget { runs: RUNS_MAX - 1, work });
-    let mut search = LossSearch { plan: &erased, experiment, is_cut_short: false };
+    let is_exact = system.is_declared && original.verdict.class == Class::Safety;
+    let detail = is_exact.then_some(&*original.verdict.detail);
+    let mut search =
+        LossSearch { plan: &erased, experiment, detail, safest_model: least_safe_model, is_cut_short: false };
 
     let reproduction = search.find_safest_model(least_safe_model, original.losses);
-    let model = reproduction.model;
-    let power_losses = search.minimize_lost_writes(reproduction);
+    let mut power_losses = search.minimize_lost_writes(reproduction);
+    power_losses.retain(|loss| !system.is_declared || loss.time_ns <= original.verdict.time_ns);
 
-    let mut lines = describe(model, &power_losses, &original.stats);
+    let mut lines = describe(search.safest_model, &power_losses, &original.stats);
     if search.is_cut_short {
         // Keep the last line, which names the disk model, and never replace just one line with a count.
         if lines.len() > UNFINISHED_LINES_MAX + 2 {
@@ -130,13 +134,17 @@ fn with_losses(plan: &AnyPlan, overrides: OtherLosses) -> Variant {
 struct LossSearch<'a> {
     plan: &'a AnyPlan,
     experiment: Experiment<'a>,
+    /// The message that a rerun must repeat, if it is the same in all reruns. A fingerprint does not name the key, so
+    /// another lost write can cause another violation with the same one.
+    detail: Option<&'a str>,
+    /// The safest disk model with which a run had the failure's fingerprint.
+    safest_model: DiskModel,
     /// Whether some attempt got no answer, so that the result may not be minimal.
     is_cut_short: bool,
 }
 
 /// A way to reproduce a failure by controlling which unsynced writes its power losses drop.
 struct Reproduction {
-    /// The safest disk model that is known to reproduce the failure.
     model: DiskModel,
     /// The replacements for the plan's own random choices, by the index of the power loss.
     overrides: OtherLosses,
@@ -149,7 +157,14 @@ impl LossSearch<'_> {
     /// the original failure.
     fn try_reproduce(&mut self, overrides: &OtherLosses) -> Option<Vec<PowerLoss>> {
         match self.experiment.one(with_losses(self.plan, overrides.clone())).ok().flatten() {
-            Some(Rerun { answer: Answer::Same, done, .. }) => return Some(done.result.losses),
+            Some(Rerun { answer: Answer::Same, done, .. }) => {
+                let models = (0..done.result.losses.len() as u32).map(|loss| overrides.get(&loss).map(|it| it.model));
+                if let Some(least_safe) = models.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max()) {
+                    self.safest_model = self.safest_model.min(least_safe);
+                }
+                let is_same = self.detail.is_none_or(|detail| detail == done.result.verdict.detail);
+                return is_same.then_some(done.result.losses);
+            }
             None | Some(Rerun { answer: Answer::Unknown(Why::Host | Why::NoVerdict), .. }) => self.is_cut_short = true,
             Some(_) => {}
         }
@@ -188,6 +203,14 @@ impl LossSearch<'_> {
     /// earliest power loss is minimized first, because all later ones depend on it.
     fn minimize_lost_writes(&mut self, reproduction: Reproduction) -> Vec<PowerLoss> {
         let Reproduction { model, mut overrides, mut power_losses } = reproduction;
+
+        // Power losses after the failure cannot matter. They go first, in case the runs do not suffice for all.
+        for position in (1..power_losses.len()).rev().filter(|_| self.detail.is_some()).collect::<Vec<_>>() {
+            let mut new_overrides = overrides.clone();
+            new_overrides.insert(position as u32, OtherLoss { model, lost: Lost::These(BTreeSet::new()) });
+            let Some(new_losses) = self.try_reproduce(&new_overrides) else { break };
+            (overrides, power_losses) = (new_overrides, new_losses);
+        }
 
         let mut position = 0;
         while position < power_losses.len() {

@@ -5,8 +5,11 @@
 //! and campaigns add them up. Some properties must hold in at least one run, and a large campaign fails if one of them
 //! never held.
 
+mod sdk;
+
 use std::collections::BTreeMap;
 
+pub use self::sdk::SdkAssertion;
 use crate::{
     evidence::{Assertion, AssertionResult, Evidence, Row},
     text::counted,

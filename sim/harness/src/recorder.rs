@@ -12,6 +12,7 @@
 //! | `waiting` | matches events against the steps that wait for them |
 //! | `effects` | tracks which steps had an effect |
 //! | [`coverage`] | counts what the run reached |
+//! | `rare_facts` | the facts that a report adds to those that the system lists |
 //! | `recent_events` | the last few events, for failure messages |
 //! | `timeline` | the short timeline that the terminal shows for a failure |
 //! | `full_timeline` | the unabridged timeline |
@@ -22,6 +23,7 @@ pub mod coverage;
 mod effects;
 pub(crate) mod full_timeline;
 pub mod halt;
+mod rare_facts;
 mod recent_events;
 mod steps;
 pub(crate) mod timeline;
@@ -40,8 +42,8 @@ pub use coverage::{Asked, Coverage, LeftOut, Target};
 pub use effects::IdleStep;
 
 use self::{
-    coverage::Counters, effects::Effects, full_timeline::FullTimeline, recent_events::RecentEvents, timeline::Timeline,
-    waiting::WaitingStep, withheld::LaterViolations,
+    coverage::Counters, effects::Effects, full_timeline::FullTimeline, rare_facts::RareFacts,
+    recent_events::RecentEvents, timeline::Timeline, waiting::WaitingStep, withheld::LaterViolations,
 };
 use crate::{
     aiming,
@@ -102,6 +104,7 @@ struct Inner<S: System> {
     recent_events: RecentEvents<S>,
     /// The short timeline, which is shown if the run fails.
     timeline: Timeline<S>,
+    rare_facts: RareFacts<S>,
     /// The unabridged timeline. `None` unless the run's options call for it.
     full_timeline: Option<FullTimeline>,
     /// The first violation. Once it is set, further events are dropped.
@@ -243,6 +246,7 @@ impl<S: System> EventRecorder<S> {
                 state: S::State::new(header),
                 recent_events: RecentEvents::new(header.nodes.clone(), facts.clone()),
                 full_timeline: FullTimeline::new(plan, header, options, facts.clone()),
+                rare_facts: RareFacts::new(header.nodes.len(), facts.len()),
                 timeline: Timeline::new(header.nodes.clone(), facts),
                 violation: None,
                 later: LaterViolations::default(),
@@ -318,6 +322,7 @@ impl<S: System> EventRecorder<S> {
             }
             inner.counters.on_event(&event);
             inner.timeline.on_event(&event, is_awaited);
+            inner.rare_facts.on_event(&event);
 
             if let Some(violation) = inner.checks.on(&event) {
                 inner.violation =
@@ -488,6 +493,12 @@ impl<S: System> EventRecorder<S> {
             evidence.extend(idle_steps.drain(..).map(|idle| (Row::Needless(idle.step), 1)));
         }
 
+        for event in inner.violation.iter().flat_map(|record| inner.rare_facts.select(&record.violation)) {
+            inner.timeline.insert(event);
+            if let Some(recording) = &mut inner.recording {
+                recording.rare_facts.insert(event.seq);
+            }
+        }
         let (timeline, story) = inner.take_timelines();
         let began_ns = inner.timeline.began_ns.unwrap_or_default();
         let reached_checks = inner.checks.tallies().into_iter().filter(|tally| tally.reached > 0);

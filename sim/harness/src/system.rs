@@ -44,6 +44,11 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// The name with which plans and corpora identify this system. Only a binary with several systems needs it.
     const NAME: &'static str = "";
 
+    /// Returns the name of the test that declares the system. Its plans have that name, and run on no other test.
+    fn test_name() -> Option<&'static str> {
+        None
+    }
+
     /// Whether the system can generate plans only from a system file, the TOML description of the programs to test.
     const NEEDS_SYSTEM_FILE: bool = false;
 
@@ -211,6 +216,9 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     fn timeline_facts() -> &'static [&'static str] {
         &[]
     }
+
+    /// Whether timelines also show the fact that caused a violation, and the latest facts of rare kinds.
+    const SHOWS_RARE_FACTS: bool = false;
 
     /// Returns the objects that an event concerns, with the fields that it changes, for reports. For example, a store
     /// can report a replica's new role. `state` is the state at the end of the run.

@@ -13,6 +13,9 @@ use crate::recorder::ViolationRecord;
 /// The maximum number of characters of a message that go into a fingerprint.
 const NORMALIZED_CHARS_MAX: usize = 120;
 
+/// Starts the last clause of a fingerprint, which tells panics apart by their place. Stored fingerprints may lack it.
+pub const PLACE_CLAUSE_START: &str = ": at ";
+
 /// The class of a verdict: a pass, a kind of bug in the system under test, or a reason why the run proves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -15,6 +15,7 @@ use std::{
 
 use env::{BoxFuture, Env, event::Facts};
 use failpoints::{DefectTable, SiteTable};
+use harness::plan::Nanos;
 
 use super::{
     Checked, Event, Script,
@@ -47,11 +48,17 @@ pub struct Cluster<F> {
     pub(super) roles: Vec<(&'static str, &'static str)>,
     pub(super) invariants: Vec<Property<F>>,
     pub(super) goals: Vec<Property<F>>,
+    pub(super) sometimes: Vec<Property<F>>,
+    /// The name of a group, and the fact with which its nodes say that they are ready.
+    pub(super) ready: Vec<(&'static str, &'static str)>,
+    pub(super) out_max: Option<u64>,
     pub(super) tolerated: Vec<Tolerate>,
     pub(super) without: Vec<&'static str>,
     pub(super) recovers_within: Option<Duration>,
     pub(super) scenarios: Vec<(&'static str, Write)>,
-    pub(super) regressions: Option<PathBuf>,
+    pub(super) regressions: Vec<PathBuf>,
+    /// The methods that have been called, of those that allow only one call.
+    pub(super) single_calls: Vec<&'static str>,
 }
 
 type Main<F> = Box<dyn Fn(Env<F>, Me) -> BoxFuture<'static, Exit> + Send + Sync>;
@@ -87,7 +94,8 @@ pub struct Me {
 }
 
 impl Me {
-    /// Completes when a `stop` or an `upgrade` asks the process to shut down. It then has ten seconds to return.
+    /// Completes when a `stop` or an `upgrade` asks the process to shut down. It is killed if it does not return
+    /// within the [recovery time](Cluster::recovers_within).
     ///
     /// A process that has not called this is ended at once.
     pub fn stop_requested(&self) -> impl Future<Output = ()> + Send + use<> {
@@ -120,7 +128,7 @@ pub enum Tolerate {
     /// Fewer than half of the nodes in a group are lost for good.
     LostMinority,
     /// At least half of the nodes in a group are lost for good, and the operation with this name recovers the rest.
-    /// Clients pause for five seconds before the loss, so that the survivors have all writes.
+    /// Clients pause for at least five seconds before the loss, so that the survivors have all writes.
     LostMajority(&'static str),
 }
 
@@ -147,12 +155,21 @@ impl<F: Facts> Cluster<F> {
             roles: Vec::new(),
             invariants: Vec::new(),
             goals: Vec::new(),
+            sometimes: Vec::new(),
+            ready: Vec::new(),
+            out_max: None,
             tolerated: Vec::new(),
             without: Vec::new(),
             recovers_within: None,
             scenarios: Vec::new(),
-            regressions: None,
+            regressions: Vec::new(),
+            single_calls: Vec::new(),
         }
+    }
+
+    fn only_once(mut self, method: &'static str) -> Self {
+        self.single_calls.push(method);
+        self
     }
 
     /// Adds the nodes `NAME-1`, `NAME-2` and so on. Each random plan draws their number from `counts`.
@@ -195,7 +212,8 @@ impl<F: Facts> Cluster<F> {
     /// Adds the clients `client-1` to `client-COUNT`, which read and write keys, and checks linearizability.
     ///
     /// `connect` gets the names of the nodes. A read returns `None` for a key that was never written. An error means
-    /// that the outcome is unknown. After the faults end, each client must read and write successfully.
+    /// that the outcome is unknown. A slow call runs on while a fresh client takes over. After the faults end, each
+    /// client must read and write successfully.
     #[expect(clippy::type_complexity, reason = "an alias would hide the signatures that users must write")]
     pub fn linearizable<C: Send + 'static, E: Display + 'static>(
         mut self,
@@ -205,12 +223,12 @@ impl<F: Facts> Cluster<F> {
         write: for<'a> fn(&'a mut C, u64, u64) -> BoxFuture<'a, Result<(), E>>,
     ) -> Self {
         self.registers = Some((count, Box::new(move |env, nodes| registers::erase(connect(env, nodes), read, write))));
-        self
+        self.only_once("linearizable")
     }
 
     /// Limits the clients of [`Cluster::linearizable`] to the keys below `count`. The default is 8.
     pub fn keys(self, count: u64) -> Self {
-        Self { keys: count, ..self }
+        Self { keys: count, ..self }.only_once("keys")
     }
 
     /// Adds a property that must hold at every event. `state` creates the closure's memory for each run.
@@ -239,14 +257,43 @@ impl<F: Facts> Cluster<F> {
         self
     }
 
-    /// Sets how long the system may take to make progress after the faults end. The default is a minute.
+    /// Adds a state that some run must reach, such as that a follower installs a snapshot.
+    ///
+    /// The closure is that of an [invariant](Cluster::invariant), but it only has to hold at one event of one run.
+    pub fn sometimes<T: Send + 'static>(
+        mut self,
+        name: &'static str,
+        state: impl Fn() -> T + Send + Sync + 'static,
+        check: impl Fn(&mut T, Event<'_, F>) -> Checked + Send + Sync + 'static,
+    ) -> Self {
+        self.sometimes.push(Property::new(name, state, check));
+        self
+    }
+
+    /// Declares that a node of `group` is ready once it has reported `fact` since its start.
+    ///
+    /// Rolling upgrades and [`Cluster::at_most_out`] wait for that, and each node must be ready after the faults.
+    pub fn ready(mut self, group: &'static str, fact: &'static str) -> Self {
+        self.ready.push((group, fact));
+        self
+    }
+
+    /// Skips each step that would take more than `count` nodes of a group out at once.
+    ///
+    /// A node is out while it is down, not ready, paused or cut off, or while its disk hangs or it gets errors.
+    pub fn at_most_out(self, count: u64) -> Self {
+        Self { out_max: Some(count), ..self }.only_once("at_most_out")
+    }
+
+    /// Sets how long the system may take to make progress after the faults end. The default is a minute, or more for a
+    /// system that starts slowly. A longer time also applies to starts, shutdowns, admin operations and late replies.
     pub fn recovers_within(self, limit: Duration) -> Self {
-        Self { recovers_within: Some(limit), ..self }
+        Self { recovers_within: Some(limit), ..self }.only_once("recovers_within")
     }
 
     /// Names the releases that nodes can run as, the oldest first. Random plans upgrade to the next one, and roll back.
     pub fn releases(self, releases: impl IntoIterator<Item = &'static str>) -> Self {
-        Self { releases: releases.into_iter().collect(), ..self }
+        Self { releases: releases.into_iter().collect(), ..self }.only_once("releases")
     }
 
     /// Adds the `TABLE` of a `failpoints::sites!` module. Random plans delay its sites, and make them `return`.
@@ -267,7 +314,7 @@ impl<F: Facts> Cluster<F> {
         kinds: impl IntoIterator<Item = &'static str>,
         kind: impl Fn(&[u8]) -> &'static str + Send + Sync + 'static,
     ) -> Self {
-        Self { messages: kinds.into_iter().collect(), message_kind: Some(Box::new(kind)), ..self }
+        Self { messages: kinds.into_iter().collect(), message_kind: Some(Box::new(kind)), ..self }.only_once("messages")
     }
 
     /// Adds an admin operation, which runs in the process `operator`. An error means that the system refused it.
@@ -296,6 +343,10 @@ impl<F: Facts> Cluster<F> {
         self
     }
 
+    pub(super) fn recovery_limit(&self) -> Option<Nanos> {
+        self.recovers_within.map(|limit| Nanos(limit.as_nanos() as u64))
+    }
+
     /// Returns the operation that recovers from a lost majority.
     pub(super) fn recovery(&self) -> Option<&'static str> {
         self.tolerated.iter().find_map(|fault| match fault {
@@ -316,9 +367,10 @@ impl<F: Facts> Cluster<F> {
         self
     }
 
-    /// Names a directory of saved plans that [`Cluster::test`] replays. It is relative to the package.
-    pub fn regressions(self, directory: impl Into<PathBuf>) -> Self {
-        Self { regressions: Some(directory.into()), ..self }
+    /// Adds a directory of saved plans that [`Cluster::test`] replays. It is relative to the package.
+    pub fn regressions(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.regressions.push(directory.into());
+        self
     }
 }
 

@@ -10,8 +10,6 @@ use env::{BoxFuture, Env, event::Facts};
 use futures::future::{Either, select};
 use harness::{
     Outcome, Plan, RunOptions,
-    check::Violation,
-    plan::Nanos,
     run::Failure,
     system::Setup as _,
     verdict::{Class, Verdict},
@@ -19,7 +17,7 @@ use harness::{
 use tokio::sync::{Notify, oneshot};
 
 use super::{
-    Call, Cluster, Me, plans,
+    Call, Cluster, Me, assertions, obligations,
     registers::{Client, Workload},
     system::{Declared, installed},
 };
@@ -30,21 +28,28 @@ use crate::{
     runner::{self, Action, Hooks, Lasting, OPERATOR, Runner, knobs, progress},
 };
 
-/// The time after which an admin operation counts as unanswered.
-const OPERATION_LIMIT: Duration = Duration::from_secs(10);
-
 pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> Outcome {
-    let cluster = &installed::<F>().cluster;
+    let (cluster, times) = (&installed::<F>().cluster, plan.setup.times());
     let mut config = RunConfig::of(plan);
     config.describe_frame = |_, frame| message_kind::<F>(frame).unwrap_or_default().to_owned();
+    // Each step may wait for each node, and the recovery for each key.
+    config.limit += times.patience.duration() * (plan.steps.len() * config.nodes.len() + cluster.keys as usize) as u32;
     if !cluster.operations.is_empty() {
         config = config.with_process(OPERATOR);
     }
     let has_all_checks = options.without_checks.is_empty() && plan.without_checks.is_empty();
+    let watchers = Arc::new(OnceLock::new());
+    let shared = watchers.clone();
     let mut outcome = crate::run::run(plan, options, &config, move |run: Run<Declared<F>>| {
-        let (runner, workload, operator) = (Runner::new(&run), Arc::default(), Arc::default());
+        shared.get_or_init(|| (run.recorder.clone(), obligations::watch_messages(&run)));
+        assertions::watch(&run);
+        let (runner, workload, operator) = (Runner::with_times(&run, times), Arc::default(), Arc::default());
         runner::phases(Arc::new(Running { cluster, runner, workload, operator, has_all_checks }))
     });
+    // A run without steps was stopped, and may still hold the recorder's lock.
+    if let Some((recorder, messages)) = watchers.get().filter(|_| outcome.stats.steps > 0) {
+        recorder.with_state(|state| obligations::add_evidence(plan, options, (state, messages), &mut outcome));
+    }
 
     // A random plan has many steps that miss, but a scenario has only those that it is about.
     if outcome.verdict.class == Class::Pass
@@ -59,7 +64,7 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
 }
 
 /// Classifies a frame. The user's function may panic on a frame that it does not expect, such as a client's.
-fn message_kind<F: Facts>(frame: &[u8]) -> Option<&'static str> {
+pub(super) fn message_kind<F: Facts>(frame: &[u8]) -> Option<&'static str> {
     let classify = installed::<F>().cluster.message_kind.as_ref()?;
     crate::panics::catch(|| classify(frame)).ok()
 }
@@ -76,13 +81,13 @@ async fn until_stopped(handle: Handle, main: impl Future<Output: Into<Exit>>, ha
 }
 
 /// A cluster in one run.
-struct Running<F: Facts> {
-    cluster: &'static Cluster<F>,
-    runner: Arc<Runner<Declared<F>>>,
-    workload: Arc<Workload>,
+pub(super) struct Running<F: Facts> {
+    pub(super) cluster: &'static Cluster<F>,
+    pub(super) runner: Arc<Runner<Declared<F>>>,
+    pub(super) workload: Arc<Workload>,
     /// The operator's environment, and the signal that it is set.
     operator: Arc<(OnceLock<Env<F>>, Notify)>,
-    has_all_checks: bool,
+    pub(super) has_all_checks: bool,
 }
 
 impl<F: Facts> Hooks<Declared<F>> for Running<F> {
@@ -99,9 +104,9 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
         let mut groups = self.cluster.groups.iter().zip(setup.groups()).chain(clients);
         let Some((group, peers)) = groups.find(|(_, peers)| peers.iter().any(|peer| peer == name)) else {
             let (runner, workload) = (self.runner.clone(), self.workload.clone());
-            return self.runner.start(name, move |handle, env| {
-                Client { runner: runner.clone(), workload: workload.clone(), handle, env, connection: None }.work()
-            });
+            return self
+                .runner
+                .start(name, move |handle, env| Client::new(runner.clone(), workload.clone(), handle, env).work());
         };
 
         let number = 1 + peers.iter().take_while(|peer| *peer != name).count() as u64;
@@ -125,6 +130,23 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
         Some(action.clone())
     }
 
+    fn admit(&self, action: &Action, steps: &Steps<Declared<F>>) -> Result<(), String> {
+        let ends_fault = match action {
+            Action::Restart { node, .. } => !self.runner.machine(node.as_str()).process.is_running(),
+            Action::Failpoint { action, .. } => action.as_str() == "off",
+            _ => !action.is_fault(),
+        };
+        if !ends_fault {
+            self.limit_outages(action, steps)?;
+            self.runner.run.recorder.with_state(|state| state.on_fault());
+        }
+        Ok(())
+    }
+
+    fn is_ready(&self, name: &str) -> bool {
+        self.has_started(name)
+    }
+
     fn own_step(&self, action: &Action, steps: &Steps<Declared<F>>) -> Lasting {
         let Action::Admin { operation, node, argument } = action else { unreachable!("all other steps are general") };
         let operations = &self.cluster.operations;
@@ -136,15 +158,21 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
         let env = self.operator.0.get().expect("the operator has booted").clone();
         let (sender, result) = oneshot::channel();
         env.clone().spawn("admin", async move {
-            let _ = sender.send(env.timeout(OPERATION_LIMIT, operate(env.clone(), call)).await);
+            let _ = sender.send(operate(env.clone(), call).await);
         });
-        let (recorder, position) = (self.runner.run.recorder.clone(), steps.acting());
+        let (recorder, position, patience) =
+            (self.runner.run.recorder.clone(), steps.acting(), self.runner.times.patience);
+        let limit = Box::pin(self.runner.run.sim.sleep(patience.duration()));
         recorder.asked(kind);
         steps.spawn_before_followers(async move {
-            match result.await {
-                Ok(Some(Ok(()))) => recorder.succeeded(kind),
-                Ok(Some(Err(why))) => recorder.step_did_nothing(position, why),
-                _ => recorder.step_did_nothing(position, format!("no answer within {OPERATION_LIMIT:?}")),
+            match select(result, limit).await {
+                Either::Left((Ok(Ok(())), _)) => recorder.succeeded(kind),
+                Either::Left((Ok(Err(why)), _)) => recorder.step_did_nothing(position, why),
+                _ => {
+                    let why = format!("the operation `{kind}` got no answer within {patience}");
+                    recorder.notice(&why);
+                    recorder.step_did_nothing(position, why);
+                }
             }
         });
         (Vec::new(), None)
@@ -181,69 +209,27 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
         })
     }
 
-    fn converge(&self) -> BoxFuture<'_, Result<(), Failure>> {
+    fn settle(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
+            let (runner, nodes) = (&self.runner, self.peers());
             match self.cluster.registers {
-                Some(_) => {
-                    self.await_final_operations().await;
-                    let own = self.suspended_clients();
-                    if !own.is_empty() && !self.runner.run.recorder.has_violation() {
-                        progress::require_answers(&self.runner, own).await?;
-                    }
-                }
-                None => progress::converge(&self.runner, self.has_all_checks).await?,
+                Some(_) => progress::await_change(runner, || runner.run.recorder.with_state(|it| it.successes)).await?,
+                None => progress::settle(runner).await?,
             }
-            self.await_goals().await
+            let is_starting = |name: &&String| {
+                let process = &runner.machine(name).process;
+                process.is_running() && !process.is_paused() && !self.is_ready(name)
+            };
+            runner.wait_until(runner.times.patience.duration(), || !nodes.iter().any(|name| is_starting(&name))).await;
+            if let Some(name) = nodes.iter().find(is_starting) {
+                return Err(format!("{name} was not ready within {}", runner.times.patience));
+            }
+            runner.run.recorder.with_targets(|recording| recording.start_up_ns = runner.run.sim.true_ns());
+            Ok(())
         })
     }
-}
 
-impl<F: Facts> Running<F> {
-    fn recovery_limit(&self) -> Nanos {
-        let in_plan = Some(knobs::get(&self.runner.run.plan, knobs::RECOVERS_WITHIN)).filter(|it| *it > Nanos::ZERO);
-        in_plan.or(plans::recovery_limit::<F>()).unwrap_or(progress::RECOVERY_LIMIT)
-    }
-
-    async fn await_final_operations(&self) {
-        let (runner, clients, limit) = (&self.runner, self.cluster.register_clients(), self.recovery_limit());
-        self.workload.is_ending.store(true, Relaxed);
-        runner.restore_speed();
-        runner.run.sim.sleep(progress::QUIET).await;
-        runner.complete_recording();
-        let have_finished = || clients.iter().all(|name| !runner.machine(name).process.is_running());
-        let successes = || self.workload.final_successes.load(Relaxed);
-        while !have_finished() {
-            let before = successes();
-            if !runner.wait_until(runner.allow_for_faults(limit), || have_finished() || successes() != before).await {
-                let why = self.workload.last_error.lock().take().unwrap_or_else(|| "it is too slow".to_owned());
-                let detail = format!("a client got no answer for {limit} after all faults ended; {why}");
-                runner.finish_checks();
-                return runner.report_liveness_violation(progress::CHECK, *Violation::new("no-progress", detail));
-            }
-        }
-    }
-
-    async fn await_goals(&self) -> Result<(), Failure> {
-        let (recorder, limit) = (&self.runner.run.recorder, self.recovery_limit());
-        recorder.with_state(|state| state.goals.iter_mut().for_each(|it| it.has_held = it.latest == Some(Ok(()))));
-        let unmet = || {
-            recorder
-                .with_state(|state| state.goals.iter().find(|it| !it.has_held).map(|it| (it.name, it.latest.clone())))
-        };
-        self.runner
-            .wait_until(self.runner.allow_for_faults(limit), || recorder.has_violation() || unmet().is_none())
-            .await;
-        match unmet() {
-            None => Ok(()),
-            Some((name, Some(Err(why)))) => {
-                let detail = format!("`{name}` did not come true within {limit} after all faults ended: {why}");
-                self.runner.finish_checks();
-                self.runner.report_liveness_violation(name, *Violation::new("never-true", detail));
-                Ok(())
-            }
-            Some((name, _)) => {
-                Err(self.runner.unarmed(name, format!("`{name}` returned `None` for every event after the faults")))
-            }
-        }
+    fn converge(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.await_recovery())
     }
 }

@@ -1,4 +1,4 @@
-//! Runs the closures that state a cluster's properties, and tracks its roles.
+//! Runs the closures that state a cluster's properties.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,6 @@ use harness::{
     Body,
     check::{Check, Judged, Violation},
     event::{Header, SimulatorEvent},
-    system::State,
 };
 
 use super::system::{Declared, installed};
@@ -70,7 +69,7 @@ impl<F: Facts> Property<F> {
 }
 
 /// The closure of a property in one run.
-struct Running<F> {
+pub(super) struct Running<F> {
     closure: Closure<F>,
     /// The names of all processes, by number.
     names: Vec<&'static str>,
@@ -78,7 +77,7 @@ struct Running<F> {
 }
 
 impl<F: Facts> Running<F> {
-    fn new(property: &Property<F>, header: &Header) -> Self {
+    pub(super) fn new(property: &Property<F>, header: &Header) -> Self {
         let installed = installed::<F>();
         let names: Vec<_> = header.nodes.iter().map(|name| installed.static_name(name)).collect();
         let nodes = names.iter().copied().filter(|name| installed.is_node(name)).collect();
@@ -86,7 +85,7 @@ impl<F: Facts> Running<F> {
     }
 
     /// A failed assertion in the closure is a violation, and not a panic of the process that reported the event.
-    fn on(&mut self, event: &harness::Event<Declared<F>>) -> Checked {
+    pub(super) fn on(&mut self, event: &harness::Event<Declared<F>>) -> Checked {
         let node = *self.names.get(usize::from(event.node))?;
         let (fact, simulator) = match &event.body {
             Body::Node(fact) => (Some(fact), None),
@@ -129,56 +128,5 @@ impl<F: Facts> Check<Declared<F>> for Invariant<F> {
 
     fn reached(&self) -> u64 {
         self.reached
-    }
-}
-
-/// The state that a run derives from its events.
-pub(super) struct Observed<F> {
-    /// The process that has each role.
-    pub(super) roles: Vec<Option<String>>,
-    names: Vec<String>,
-    pub(super) goals: Vec<Goal<F>>,
-}
-
-/// A property that must come true.
-pub(super) struct Goal<F> {
-    pub(super) name: &'static str,
-    running: Running<F>,
-    /// Its latest result. The end of the faults clears it.
-    pub(super) latest: Checked,
-    /// Whether it held at any event since the run last reset this.
-    pub(super) has_held: bool,
-}
-
-impl<F: Facts> State<Declared<F>> for Observed<F> {
-    fn new(header: &Header) -> Self {
-        let cluster = &installed::<F>().cluster;
-        let goal = |goal: &Property<F>| Goal {
-            name: goal.name,
-            running: Running::new(goal, header),
-            latest: None,
-            has_held: false,
-        };
-        let goals = cluster.goals.iter().map(goal).collect();
-        Self { roles: vec![None; cluster.roles.len()], names: header.nodes.clone(), goals }
-    }
-
-    fn on(&mut self, event: &harness::Event<Declared<F>>) {
-        if let Body::Node(fact) = &event.body {
-            for (holder, (_, conferring)) in self.roles.iter_mut().zip(&installed::<F>().cluster.roles) {
-                if *conferring == fact.kind().1 {
-                    *holder = self.names.get(usize::from(event.node)).cloned();
-                }
-            }
-        }
-        for goal in &mut self.goals {
-            if matches!(event.body, Body::Simulator(SimulatorEvent::Healed {})) {
-                goal.latest = None;
-            }
-            if let Some(result) = goal.running.on(event) {
-                goal.has_held |= result.is_ok();
-                goal.latest = Some(result);
-            }
-        }
     }
 }

@@ -24,12 +24,27 @@ const RECOVERY_SECONDS_MAX: u64 = 600;
 
 /// Returns the first mistake that shows without running the cluster.
 pub(super) fn check<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
+    let recoveries = cluster.tolerated.iter().filter(|fault| matches!(fault, Tolerate::LostMajority(_)));
+    let calls: Vec<&str> = cluster.single_calls.iter().copied().chain(recoveries.map(|_| "LostMajority")).collect();
+    if let Some(method) = calls.iter().find(|method| calls.iter().filter(|other| other == method).count() > 1) {
+        return Err(format!("`{method}` is given twice; combine both, or use one test for each"));
+    }
     check_sizes(cluster)?;
     check_names(cluster)?;
 
     let facts: Vec<&str> = F::kinds().iter().map(|fact| fact.name).collect();
     if let Some((role, fact)) = cluster.roles.iter().find(|(_, fact)| !facts.contains(fact)) {
         return Err(format!("the role `{role}` names the unknown fact `{fact}`; use one of: {}", facts.join(", ")));
+    }
+    let groups: Vec<&str> = cluster.groups.iter().map(|group| group.name).collect();
+    for (group, fact) in &cluster.ready {
+        if let Some((name, known)) = [(group, &groups), (fact, &facts)].into_iter().find(|(it, all)| !all.contains(it))
+        {
+            return Err(format!(
+                "`ready` takes a group and a fact, but got `{name}`; use one of: {}",
+                known.join(", ")
+            ));
+        }
     }
     if let Some(name) = cluster.recovery().filter(|name| cluster.operations.iter().all(|(it, _)| it != name)) {
         return Err(format!("`Tolerate::LostMajority` names the unknown operation `{name}`; add it with `operation`"));
@@ -56,13 +71,14 @@ fn check_sizes<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
     let mistakes = [
         (cluster.groups.is_empty(), "it has no node; call `nodes` or `node`"),
         (
-            cluster.invariants.is_empty() && cluster.registers.is_none(),
+            cluster.invariants.is_empty() && cluster.goals.is_empty() && cluster.registers.is_none(),
             "it has nothing to check; call `linearizable` or `invariant`",
         ),
         (
             !failpoints::PRESENT && cluster.sites.len() + cluster.defects.len() > 0,
             "its failpoints and defects are compiled out; enable the feature `points` of the crate `failpoints`",
         ),
+        (cluster.out_max == Some(0), "`at_most_out(0)` allows no fault of a node; use 1 or more"),
         (cluster.releases.len() == 1, "one release allows no upgrade; name at least two, or remove `releases`"),
         (
             cluster.tolerated.contains(&Tolerate::LostMinority) && !has_minority,
@@ -89,8 +105,9 @@ fn check_sizes<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
 fn check_names<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
     let processes = [cluster.node_names(), cluster.client_names()].concat();
     let roles = cluster.roles.iter().map(|(name, _)| *name);
-    let properties = cluster.invariants.iter().chain(&cluster.goals).map(|property| property.name);
-    let lists: [(&str, Vec<&str>, &[&str]); 5] = [
+    let properties =
+        cluster.invariants.iter().chain(&cluster.goals).chain(&cluster.sometimes).map(|property| property.name);
+    let lists: [(&str, Vec<&str>, &[&str]); 6] = [
         (
             "process or role",
             processes.iter().map(String::as_str).chain(roles).collect(),
@@ -98,6 +115,7 @@ fn check_names<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
         ),
         ("group", cluster.groups.iter().map(|group| group.name).collect(), &[]),
         ("property", properties.collect(), &["linearizable"]),
+        ("group in `ready`", cluster.ready.iter().map(|(group, _)| *group).collect(), &[]),
         ("operation", cluster.operations.iter().map(|(name, _)| *name).collect(), &["read", "write"]),
         ("scenario", cluster.scenarios.iter().map(|(name, _)| *name).collect(), &[random::SCENARIO, HAND_WRITTEN]),
     ];
@@ -119,7 +137,7 @@ fn check_names<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
 pub(super) fn check_scenarios<F: Facts>() -> Result<(), String> {
     let vocabulary = Vocabulary::of::<Declared<F>>();
     for (position, (name, _)) in installed::<F>().cluster.scenarios.iter().enumerate() {
-        let plan = plans::named::<F>(position, 1, &GenerateOptions::default());
+        let plan = plans::named::<F>(position, 1, &GenerateOptions::default(), None);
         if plan.steps.is_empty() {
             return Err(format!("the scenario `{name}` has no step; add one, such as `plan.wait(…)`"));
         }

@@ -25,6 +25,19 @@ pub(super) fn recording<F: Facts>() -> Plan<Declared<F>> {
     random::recording_plan(Shape::smallest())
 }
 
+/// Generates the plan of any scenario.
+pub(super) fn generate<F: Facts>(
+    scenario: &str,
+    seed: u64,
+    options: &GenerateOptions,
+    recording: &Recording,
+) -> Plan<Declared<F>> {
+    match installed::<F>().cluster.scenarios.iter().position(|(name, _)| *name == scenario) {
+        Some(position) => named(position, seed, options, Some(recording)),
+        None => random(seed, options, Some(recording)),
+    }
+}
+
 pub(super) fn random<F: Facts>(
     seed: u64,
     options: &GenerateOptions,
@@ -32,7 +45,7 @@ pub(super) fn random<F: Facts>(
 ) -> Plan<Declared<F>> {
     let cluster = &installed::<F>().cluster;
     let stream = &mut Seed::new(seed).split("cluster").stream();
-    let mut shape = Shape::smallest();
+    let mut shape = Shape::recorded(recording);
     for (count, group) in shape.counts.iter_mut().zip(&cluster.groups) {
         // A small cluster runs faster, and shows most bugs.
         *count = if stream.ratio(1, 2) { *count } else { stream.range(group.range()) };
@@ -61,23 +74,29 @@ pub(super) fn random<F: Facts>(
 }
 
 /// Generates the plan of the scenario at `position`, on the smallest cluster.
-pub(super) fn named<F: Facts>(position: usize, seed: u64, options: &GenerateOptions) -> Plan<Declared<F>> {
+pub(super) fn named<F: Facts>(
+    position: usize,
+    seed: u64,
+    options: &GenerateOptions,
+    recording: Option<&Recording>,
+) -> Plan<Declared<F>> {
     let cluster = &installed::<F>().cluster;
     let (name, write) = &cluster.scenarios[position];
     let root = Seed::new(seed).split("scenario").split(*name);
-    let mut plan = Plan::new(name, seed, Shape::smallest());
+    let mut plan = Plan::<Declared<F>>::new(name, seed, Shape::recorded(recording));
+    let (pace, patience) = (plan.setup.pace, plan.setup.times().patience);
     plan.defects.clone_from(&options.defects);
 
     let stream = &mut root.split("knobs").stream();
     random::add_latencies(&mut plan, stream, Nanos::millis(5));
-    if let Some(limit) = recovery_limit::<F>() {
+    if let Some(limit) = cluster.recovery_limit().or(recording.filter(|it| it.makes_progress).map(|_| patience)) {
         knobs::set(&mut plan, knobs::RECOVERS_WITHIN, limit);
     }
     if cluster.registers.is_some() {
-        add_load(&mut plan, random::time(stream, Nanos::millis(5), Nanos::millis(50)), stream);
+        add_load(&mut plan, random::time(stream, Nanos::millis(5 * pace), Nanos::millis(50 * pace)), stream);
     }
 
-    let mut script = Script::new(plan.setup.node_names(), root.split("script").stream());
+    let mut script = Script::new(Nanos(patience.0 / 2), root.split("script").stream());
     write(&mut script);
     (plan.steps, plan.trigger) = script.finish();
     plan
@@ -90,10 +109,6 @@ pub(super) fn left_out<F: Facts>() -> Vec<LeftOut> {
     menu(&largest, cluster.releases.first_chunk().map(|[old, new]| (*old, *new))).left_out()
 }
 
-pub(super) fn recovery_limit<F: Facts>() -> Option<Nanos> {
-    installed::<F>().cluster.recovers_within.map(|limit| Nanos(limit.as_nanos() as u64))
-}
-
 fn add_load<F: Facts>(plan: &mut Plan<Declared<F>>, pause: Nanos, stream: &mut Stream) {
     plan.knobs.set(registers::PAUSE, pause);
     plan.knobs.set(registers::WRITES, Ratio::percent(one_of(stream, &[20, 50, 50, 80])));
@@ -103,7 +118,8 @@ fn menu<F: Facts>(shape: &Shape<F>, upgrade: Option<(&'static str, &'static str)
     let cluster = &installed::<F>().cluster;
     let mut menu = Menu::new::<Declared<F>>(shape);
     menu.kinds.retain(|kind| !cluster.without.contains(kind));
-    menu.recovers_within = recovery_limit::<F>();
+    menu.recovers_within = cluster.recovery_limit();
+    menu.limits_outages = cluster.out_max.is_some();
     menu.roles = cluster.roles.iter().map(|(name, _)| *name).collect();
     menu.messages.clone_from(&cluster.messages);
     menu.operations = cluster.operations.iter().map(|(name, _)| *name).collect();

@@ -1,6 +1,10 @@
 //! The clients of `Cluster::linearizable`, which read and write random keys through the user's client.
+//!
+//! A wrong reply is often a late one, such as after a failover. So a slow call runs on in a task of its own, while a
+//! fresh client takes over.
 
 use std::{
+    collections::VecDeque,
     fmt::Display,
     sync::{
         Arc,
@@ -10,17 +14,17 @@ use std::{
 };
 
 use env::{BoxFuture, Env, event::Facts};
-use harness::plan::{Nanos, Ratio};
+use harness::{
+    evidence::{Row, Term},
+    plan::{Nanos, Ratio},
+};
 use spin::Mutex;
 
 use super::{
     linearizable::Operation,
     system::{Declared, installed},
 };
-use crate::{
-    Handle,
-    runner::{Runner, progress::QUIET},
-};
+use crate::{Handle, process::Task, runner::Runner};
 
 harness::knobs! {
     /// The number of keys that clients use, up to the cluster's limit.
@@ -31,8 +35,19 @@ harness::knobs! {
     WRITES "clients.writes": Ratio = Ratio::percent(50), Ratio::ZERO => Ratio::ONE;
 }
 
-/// The time after which an operation is cancelled. It doubles after the faults, so that it suits any client's retries.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// A call is slow after this time, or after [`SLOW_FACTOR`] times the fastest success if that is longer.
+const SLOW_AFTER: Duration = Duration::from_secs(2);
+const SLOW_FACTOR: u32 = 4;
+
+/// That time doubles for each slow call in a row. During the faults, it does so only this often.
+const DOUBLINGS_MAX: u32 = 3;
+
+/// The most slow calls of one client. Each makes the search for an order more expensive.
+const SLOW_CALLS_MAX: usize = 8;
+
+/// The gap of a run in which a call was cancelled, or was still open at the end.
+const NEVER_RETURNED: &str =
+    "the replies to calls that never returned; give your client a timeout, or raise `recovers_within`";
 
 /// The pause before a final operation is repeated.
 const AGAIN: Duration = Duration::from_millis(50);
@@ -76,75 +91,164 @@ pub(super) struct Workload {
     pub(super) is_ending: AtomicBool,
     /// The number of operations so far. It also makes each written value unique.
     operations: AtomicU64,
-    /// The number of final operations that have succeeded.
-    pub(super) final_successes: AtomicU64,
+    /// Grows while the clients get on with their final operations.
+    pub(super) final_steps: AtomicU64,
     /// The last failure of a final operation.
     pub(super) last_error: Mutex<Option<String>>,
+    fastest_success: Mutex<Option<Duration>>,
+    /// The number of slow calls that are open, and of those that have returned.
+    open_calls: AtomicU64,
+    late_returns: AtomicU64,
 }
 
 /// One client.
 pub(super) struct Client<F: Facts> {
-    pub(super) runner: Arc<Runner<Declared<F>>>,
-    pub(super) workload: Arc<Workload>,
-    pub(super) handle: Handle,
-    pub(super) env: Env<F>,
-    pub(super) connection: Option<Box<dyn Registers>>,
+    context: Arc<Context<F>>,
+    connection: Option<Box<dyn Registers>>,
+    /// The number and the task of each slow call, the oldest first.
+    slow_calls: VecDeque<(u64, Task)>,
+    doublings: u32,
+}
+
+/// The parts of a client that its slow calls need.
+struct Context<F: Facts> {
+    runner: Arc<Runner<Declared<F>>>,
+    workload: Arc<Workload>,
+    handle: Handle,
+    env: Env<F>,
 }
 
 impl<F: Facts> Client<F> {
+    pub(super) fn new(runner: Arc<Runner<Declared<F>>>, workload: Arc<Workload>, handle: Handle, env: Env<F>) -> Self {
+        let context = Arc::new(Context { runner, workload, handle, env });
+        Self { context, connection: None, slow_calls: VecDeque::new(), doublings: 0 }
+    }
+
     /// Works until the faults end. Then it reads each key, so that no write hides a lost one, and writes each key.
     pub(super) async fn work(mut self) {
-        let knobs = &self.runner.run.plan.knobs;
+        let Context { runner, workload, handle, env } = &*self.context.clone();
+        let knobs = &runner.run.plan.knobs;
         let (keys, pause, writes) =
             (knobs.get(KEYS).min(installed::<F>().cluster.keys), knobs.get(PAUSE), knobs.get(WRITES));
-        let mut stream = self.handle.stream("operations");
+        let mut stream = handle.stream("operations");
         loop {
-            self.env.sleep(Duration::from_nanos(stream.range(1..=2 * pause.0))).await;
-            if self.workload.is_ending.load(Relaxed) {
+            env.sleep(Duration::from_nanos(stream.range(1..=2 * pause.0))).await;
+            if workload.is_ending.load(Relaxed) {
                 break;
             }
-            if !self.runner.are_clients_paused() {
+            if !runner.are_clients_paused() {
                 let is_write = stream.ratio(writes.as_ppm().into(), 1_000_000);
                 // The checker sees the outcome.
-                let _ = self.perform(stream.below(keys), is_write, TIMEOUT).await;
+                let _ = self.perform(stream.below(keys), is_write).await;
+                self.doublings = if self.connection.is_some() { 0 } else { self.doublings.min(DOUBLINGS_MAX) };
             }
         }
 
-        self.env.sleep(QUIET).await;
-        let mut timeout = TIMEOUT;
-        for (is_write, key) in [false, true].into_iter().flat_map(|is_write| (0..keys).map(move |key| (is_write, key)))
-        {
-            while let Err(error) = self.perform(key, is_write, timeout).await {
+        env.sleep(runner.times.quiet).await;
+        self.doublings = 0;
+        let late_returns = workload.late_returns.load(Relaxed);
+        self.perform_on_all(keys, false).await;
+        self.await_slow_calls().await;
+        if workload.late_returns.load(Relaxed) != late_returns {
+            self.perform_on_all(keys, false).await;
+        }
+        self.perform_on_all(keys, true).await;
+    }
+
+    /// Repeats an operation on each key until it succeeds.
+    async fn perform_on_all(&mut self, keys: u64, is_write: bool) {
+        let Context { workload, handle, env, .. } = &*self.context.clone();
+        for key in 0..keys {
+            while let Err(error) = self.perform(key, is_write).await {
                 let verb = if is_write { "write" } else { "read" };
-                *self.workload.last_error.lock() =
-                    Some(format!("{} cannot {verb} key {key}: {error}", self.handle.name()));
-                if self.connection.is_none() {
-                    timeout *= 2;
-                }
-                self.env.sleep(AGAIN).await;
+                *workload.last_error.lock() = Some(format!("{} cannot {verb} key {key}: {error}", handle.name()));
+                env.sleep(AGAIN).await;
             }
-            self.workload.final_successes.fetch_add(1, Relaxed);
+            workload.final_steps.fetch_add(1, Relaxed);
         }
     }
 
-    async fn perform(&mut self, key: u64, is_write: bool, timeout: Duration) -> Result<(), String> {
-        let number = self.workload.operations.fetch_add(1, Relaxed) + 1;
-        let value = is_write.then_some(number);
-        let mut connection = self.connection.take().unwrap_or_else(|| {
+    /// Waits for the slow calls of all clients.
+    async fn await_slow_calls(&mut self) {
+        let Context { runner, workload, env, .. } = &*self.context;
+        let began = env.now();
+        while workload.open_calls.load(Relaxed) > 0 {
+            if env.now().since(began) >= runner.times.patience.duration() {
+                return self.context.note_missing_reply();
+            }
+            workload.final_steps.fetch_add(1, Relaxed);
+            env.sleep(runner.times.quiet / 4).await;
+        }
+    }
+
+    async fn perform(&mut self, key: u64, is_write: bool) -> Result<(), String> {
+        let context = self.context.clone();
+        let Context { runner, workload, env, .. } = &*context;
+        let number = workload.operations.fetch_add(1, Relaxed) + 1;
+        let connection = self.connection.take().unwrap_or_else(|| {
             let (_, connect) = installed::<F>().cluster.registers.as_ref().expect("the cluster has such clients");
-            connect(self.env.clone(), self.runner.run.plan.setup.node_names())
+            connect(env.clone(), runner.run.plan.setup.node_names())
         });
 
+        let mut call = Box::pin(context.clone().call(connection, number, key, is_write));
+        let slow_after = workload.fastest_success.lock().map_or(SLOW_AFTER, |it| SLOW_AFTER.max(it * SLOW_FACTOR));
+        let (began, is_final) = (env.now(), workload.is_ending.load(Relaxed));
+        for _ in 0..2_u64.saturating_pow(self.doublings) {
+            if let Some((connection, result)) = env.timeout(slow_after, &mut call).await {
+                self.connection = Some(connection);
+                return result;
+            } else if workload.is_ending.load(Relaxed) != is_final {
+                break;
+            }
+        }
+        self.doublings += 1;
+        self.leave_running(number, call);
+        Err(format!("no answer within {}s", env.now().since(began).as_secs()))
+    }
+
+    /// Moves a call into a task. If there are too many, it cancels the oldest.
+    fn leave_running<T>(&mut self, number: u64, call: impl Future<Output = T> + Send + 'static) {
+        let workload = self.context.workload.clone();
+        self.slow_calls.retain(|(_, task)| !task.is_finished());
+        if self.slow_calls.len() == SLOW_CALLS_MAX
+            && let Some((oldest, task)) = self.slow_calls.pop_front()
+        {
+            task.abort();
+            workload.open_calls.fetch_sub(1, Relaxed);
+            self.context.report(Operation::Fails { number: oldest, error: "the call never returned".to_owned() });
+            self.context.note_missing_reply();
+        }
+        workload.open_calls.fetch_add(1, Relaxed);
+        let task = self.context.handle.spawn(async move {
+            call.await;
+            workload.open_calls.fetch_sub(1, Relaxed);
+            workload.late_returns.fetch_add(1, Relaxed);
+        });
+        self.slow_calls.push_back((number, task));
+    }
+}
+
+impl<F: Facts> Context<F> {
+    /// Performs and reports an operation. A write's value is its number.
+    async fn call(
+        self: Arc<Self>,
+        mut connection: Box<dyn Registers>,
+        number: u64,
+        key: u64,
+        is_write: bool,
+    ) -> (Box<dyn Registers>, Result<(), String>) {
+        let (value, began) = (is_write.then_some(number), self.env.now());
         self.report(Operation::Begins { number, key, value });
-        let answer = self.env.timeout(timeout, connection.perform(key, value)).await;
-        // A cancelled operation may leave the client in any state, such as with a late reply on its connection.
-        self.connection = answer.is_some().then_some(connection);
-        let answer = answer.unwrap_or_else(|| Err(format!("no answer within {timeout:?}")));
+        let answer = connection.perform(key, value).await;
         self.report(match &answer {
             Ok(found) => Operation::Succeeds { number, key, is_write, value: value.or(*found) },
             Err(error) => Operation::Fails { number, error: error.clone() },
         });
-        answer.map(drop)
+        if answer.is_ok() {
+            let (mut fastest, took) = (self.workload.fastest_success.lock(), self.env.now().since(began));
+            *fastest = Some(fastest.unwrap_or(took).min(took));
+        }
+        (connection, answer.map(drop))
     }
 
     fn report(&self, event: Operation) {
@@ -154,5 +258,9 @@ impl<F: Facts> Client<F> {
             Operation::Fails { number, .. } => ("fails", *number),
         };
         self.runner.run.recorder.client(&self.handle, name, digest, event);
+    }
+
+    fn note_missing_reply(&self) {
+        self.runner.run.recorder.note(Row::Gap(Term::of_words(NEVER_RETURNED)));
     }
 }

@@ -12,16 +12,14 @@ use crate::{
     runner::{Action, FilterAction, MessageKind, Operation, Release},
 };
 
-/// How long a step waits for its fact.
-const WITHIN: Nanos = Nanos::secs(30);
-
 /// The steps of a scenario. Each begins right after the one before has begun, unless the script waits in between.
 ///
 /// Wherever a method takes a node, it also takes a role, `reporter`, `same`, or `not` followed by one of these.
 /// A run proves nothing unless each of its steps takes effect.
 #[non_exhaustive]
 pub struct Script {
-    nodes: Vec<String>,
+    /// How long a step waits for its fact.
+    within: Nanos,
     stream: Stream,
     steps: Vec<Step<Action>>,
     triggers: Vec<String>,
@@ -32,8 +30,8 @@ pub struct Script {
 }
 
 impl Script {
-    pub(super) fn new(nodes: Vec<String>, stream: Stream) -> Self {
-        Self { nodes, stream, steps: Vec::new(), triggers: Vec::new(), previous: None, wait: Nanos::ZERO, on: None }
+    pub(super) fn new(within: Nanos, stream: Stream) -> Self {
+        Self { within, stream, steps: Vec::new(), triggers: Vec::new(), previous: None, wait: Nanos::ZERO, on: None }
     }
 
     pub(super) fn finish(mut self) -> (Vec<Step<Action>>, Vec<String>) {
@@ -61,9 +59,10 @@ impl Script {
         self.wait(Duration::from_micros(micros))
     }
 
-    /// Waits up to 30 seconds for a fact or a file operation. A fault right after it hits before `emit` returns.
+    /// Waits for a fact or a file operation, for up to half of the [recovery time](super::Cluster::recovers_within) but
+    /// at least 30 seconds. A fault right after it hits before `emit` returns.
     pub fn on(&mut self, fact: &str) -> &mut Self {
-        self.when(On::new(fact, WITHIN))
+        self.when(On::new(fact, self.within))
     }
 
     /// Like [`Script::on`], for a condition that also names a node, a count or the values of fields.
@@ -130,11 +129,10 @@ impl Script {
         self.step(Action::PauseClients { lasting: Some(nanos(time)) })
     }
 
-    /// Restarts one node after the other as `release`, and waits until the last one has had its turn.
+    /// Restarts one node after the other as `release`, and waits until each one is ready again.
     pub fn upgrade(&mut self, release: &str) -> &mut Self {
         let every = Duration::from_millis(self.random(100..=1_000));
-        self.step(Action::Upgrade { release: Release::new(release), every: Some(nanos(every)), nodes: None });
-        self.wait(every * self.nodes.len() as u32)
+        self.step(Action::Upgrade { release: Release::new(release), every: Some(nanos(every)), nodes: None })
     }
 
     /// Performs an admin operation, and waits for its end.
@@ -150,7 +148,7 @@ impl Script {
         self
     }
 
-    /// Fails the run unless a fact is reported within 30 seconds.
+    /// Fails the run unless a fact is reported within the time that [`Script::on`] waits.
     pub fn expect(&mut self, fact: &str) -> &mut Self {
         self.on(fact).step(Action::Expect {})
     }

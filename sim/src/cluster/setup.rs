@@ -1,14 +1,19 @@
-//! The sections of a plan that describe its cluster: `nodes` and `release`.
+//! The sections of a plan that describe its cluster: `nodes`, `release`, and what the recording run has shown.
 
 use std::marker::PhantomData;
 
 use env::event::Facts;
 use harness::{
-    plan::{Field as _, Fields, PlanError, field::quote},
+    aiming::Recording,
+    plan::{
+        Field as _, Fields, Nanos, PlanError,
+        field::{quote, write_list},
+    },
     system::Setup,
 };
 
 use super::system::installed;
+use crate::runner::Times;
 
 /// The size and the first release of a plan's cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +22,10 @@ pub(super) struct Shape<F> {
     pub(super) counts: Vec<u64>,
     /// Empty if the cluster has no releases.
     pub(super) release: String,
+    /// The factor for the times that the runner waits.
+    pub(super) pace: u64,
+    /// The `eventually` properties that fail if no event concerns them after the faults.
+    pub(super) must_report: Vec<String>,
     facts: PhantomData<F>,
 }
 
@@ -25,7 +34,18 @@ impl<F: Facts> Shape<F> {
     pub(super) fn smallest() -> Self {
         let cluster = &installed::<F>().cluster;
         let counts = cluster.groups.iter().map(|group| *group.range().start()).collect();
-        Self { counts, release: cluster.releases.first().copied().unwrap_or_default().to_owned(), facts: PhantomData }
+        let release = cluster.releases.first().copied().unwrap_or_default().to_owned();
+        Self { counts, release, pace: 1, must_report: Vec::new(), facts: PhantomData }
+    }
+
+    /// Returns the smallest cluster, with the behaviour that it has shown without faults.
+    pub(super) fn recorded(recording: Option<&Recording>) -> Self {
+        let Some(Recording { start_up_ns, lasting_properties, .. }) = recording else { return Self::smallest() };
+        Self { pace: Times::pace(Nanos(*start_up_ns)), must_report: lasting_properties.clone(), ..Self::smallest() }
+    }
+
+    pub(super) fn times(&self) -> Times {
+        Times::new(self.pace, installed::<F>().cluster.recovery_limit())
     }
 
     /// Returns the names of the nodes in each group.
@@ -39,12 +59,24 @@ impl<F: Facts> Shape<F> {
 }
 
 impl<F: Facts> Setup for Shape<F> {
-    const KEYS: &'static [&'static str] = &["nodes", "release"];
+    const KEYS: &'static [&'static str] = &["nodes", "release", "pace", "must-report"];
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let (groups, mut shape) = (&installed::<F>().cluster.groups, Self::smallest());
         if let Some(release) = plan.spot("release") {
             release.listed("release")?.clone_into(&mut shape.release);
+        }
+        if let Some(spot) = plan.spot("pace") {
+            shape.pace = u64::read(&spot)?;
+            if !(1..=Times::PACE_MAX).contains(&shape.pace) {
+                return Err(spot.wrong_value(format!("it should be in 1 to {}", Times::PACE_MAX)));
+            }
+        }
+        if let Some(spot) = plan.spot("must-report") {
+            let names: Vec<_> = installed::<F>().cluster.goals.iter().map(|goal| goal.name).collect();
+            for item in spot.items("a list of names")? {
+                shape.must_report.push(item.word("`eventually` property", &names)?.to_owned());
+            }
         }
         let Some(nodes) = plan.spot("nodes") else { return Ok(shape) };
         let nodes = nodes.fields("the nodes")?;
@@ -61,12 +93,18 @@ impl<F: Facts> Setup for Shape<F> {
     }
 
     fn write(&self, key: &str, out: &mut String) {
-        if key == "nodes" {
-            let groups = installed::<F>().cluster.groups.iter().zip(&self.counts);
-            let counts: Vec<_> = groups.map(|(group, count)| format!("{} = {count}", group.name)).collect();
-            *out += &format!("{{ {} }}", counts.join(", "));
-        } else if !self.release.is_empty() {
-            quote(&self.release, out);
+        match key {
+            "nodes" => {
+                let groups = installed::<F>().cluster.groups.iter().zip(&self.counts);
+                let counts: Vec<_> = groups.map(|(group, count)| format!("{} = {count}", group.name)).collect();
+                *out += &format!("{{ {} }}", counts.join(", "));
+            }
+            "release" if !self.release.is_empty() => quote(&self.release, out),
+            "pace" if self.pace > 1 => *out += &self.pace.to_string(),
+            "must-report" if !self.must_report.is_empty() => {
+                write_list(&self.must_report, out, |it, out| quote(it, out))
+            }
+            _ => {}
         }
     }
 

@@ -10,6 +10,7 @@ use failpoints::Catalog;
 use harness::{
     Event, GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
     aiming::Aiming,
+    any::Backend,
     check::{Check, CheckSpec},
     event::Value,
     plan::{FactSpec, KnobSpec, Words, name::ROLES},
@@ -18,9 +19,11 @@ use harness::{
 
 use super::{
     Cluster, hooks,
-    invariant::{Invariant, Observed},
+    invariant::Invariant,
     linearizable::{Linearizable, Operation},
-    plans, registers,
+    obligations::Obligations,
+    observed::Observed,
+    outages, plans, registers,
     setup::Shape,
 };
 use crate::runner::{Action, OPERATOR, random};
@@ -45,6 +48,7 @@ static INSTALLED: OnceLock<Box<dyn Any + Send + Sync>> = OnceLock::new();
 /// The cluster of this process, with the tables that are derived from it.
 pub(super) struct Installed<F: Facts> {
     pub(super) cluster: Cluster<F>,
+    test_name: String,
     checks: Vec<CheckSpec<Declared<F>>>,
     scenarios: Vec<&'static Scenario<Declared<F>>>,
     role_facts: Vec<&'static str>,
@@ -54,7 +58,7 @@ pub(super) struct Installed<F: Facts> {
 }
 
 /// Makes `cluster` the system of this process. Panics if there already is one.
-pub(super) fn install<F: Facts>(cluster: Cluster<F>) {
+pub(super) fn install<F: Facts>(cluster: Cluster<F>, test_name: String) {
     let makers: [Make<F>; TABLE_MAX] = for_each_position!(make_invariant);
     let spec = |name, property, source, make| CheckSpec {
         name,
@@ -83,7 +87,7 @@ pub(super) fn install<F: Facts>(cluster: Cluster<F>) {
     let role_facts = cluster.roles.iter().map(|(_, fact)| *fact).collect();
     let nodes = cluster.node_names();
     let (node_count, names) = (nodes.len(), [nodes, cluster.client_names(), vec![OPERATOR.to_owned()]].concat());
-    let installed = Installed { cluster, checks, scenarios, role_facts, names, node_count };
+    let installed = Installed { cluster, test_name, checks, scenarios, role_facts, names, node_count };
     assert!(INSTALLED.set(Box::new(installed)).is_ok(), "a program has one cluster; use `test` for several");
 }
 
@@ -96,7 +100,7 @@ fn make_invariant<F: Facts, const POSITION: usize>() -> Box<dyn Check<Declared<F
 }
 
 fn generate_named<F: Facts, const POSITION: usize>(seed: u64, options: &GenerateOptions) -> Plan<Declared<F>> {
-    plans::named(POSITION, seed, options)
+    plans::named(POSITION, seed, options, None)
 }
 
 impl<F: Facts> Installed<F> {
@@ -133,6 +137,7 @@ pub(super) struct Declared<F>(PhantomData<F>);
 
 impl<F: Facts> System for Declared<F> {
     const COMMAND: &'static str = "";
+    const SHOWS_RARE_FACTS: bool = true;
 
     type Setup = Shape<F>;
     type Action = Action;
@@ -144,6 +149,18 @@ impl<F: Facts> System for Declared<F> {
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
         hooks::run(plan, options)
+    }
+
+    fn test_name() -> Option<&'static str> {
+        Some(&installed::<F>().test_name)
+    }
+
+    fn backend() -> Option<&'static dyn Backend> {
+        Some(&Obligations)
+    }
+
+    fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
+        outages::is_as_tolerable(original, smaller)
     }
 
     fn example_nodes() -> Vec<String> {
@@ -167,7 +184,7 @@ impl<F: Facts> System for Declared<F> {
     }
 
     fn aiming() -> Option<Aiming<Self>> {
-        Some(Aiming { recording_plan: plans::recording, generate: plans::random, left_out: plans::left_out::<F> })
+        Some(Aiming { recording_plan: plans::recording, generate: plans::generate, left_out: plans::left_out::<F> })
     }
 
     fn checks() -> &'static [CheckSpec<Self>] {

@@ -88,7 +88,14 @@ impl DiskControl {
     /// The stored bytes of a file, without the effect of faults.
     pub fn read(&self, path: &str) -> Option<Vec<u8>> {
         match self.cell.names.lock().get(path)? {
-            Node::File(inode) => Some(inode.content.lock().range(0, u64::MAX).to_vec()),
+            Node::File(inode) => Some(inode.content.lock().range(0, u64::MAX)),
+            Node::Dir => None,
+        }
+    }
+
+    pub(crate) fn len(&self, path: &str) -> Option<u64> {
+        match self.cell.names.lock().get(path)? {
+            Node::File(inode) => Some(inode.content.lock().len()),
             Node::Dir => None,
         }
     }

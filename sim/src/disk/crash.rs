@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use disks::{COMMITTED_AFTER, Disk, DiskModel, Item, Name, WRITTEN_AFTER, cut};
+use disks::{COMMITTED_AFTER, Contents, Disk, DiskModel, Item, Name, WRITTEN_AFTER, cut};
 use harness::survival::{OtherLoss, PowerLoss, Survivors};
 use spin::Mutex;
 
@@ -147,7 +147,7 @@ impl Crash {
         for (path, node) in names.durable().chain(changed) {
             match node {
                 Node::File(file) => drop(files.insert(file.number, (file.clone(), None))),
-                Node::Dir => disk.has_file(directories.number(path), true, Vec::new(), 0),
+                Node::Dir => disk.has_file(directories.number(path), true, Contents::default(), 0),
             }
         }
         for (number, (file, length)) in &mut files {
@@ -156,7 +156,7 @@ impl Crash {
             *length = content.is_pending().then(|| content.len());
             match length {
                 Some(_) => content.follow(*number, replaced, written, &mut disk),
-                None => disk.has_file(*number, false, Vec::new(), replaced),
+                None => disk.has_file(*number, false, Contents::default(), replaced),
             }
         }
         for (path, node) in names.durable() {
@@ -210,7 +210,7 @@ impl Crash {
             let Some(length) = length else { continue };
             let mut content = file.content.lock();
             if let Some(bytes) = after.bytes(*number) {
-                content.replace(&bytes);
+                content.replace(bytes);
             }
             file.used_bytes.fetch_add(content.len(), Relaxed);
             file.used_bytes.fetch_sub(*length, Relaxed);

@@ -4,9 +4,7 @@
 //! therefore costs one copy, and a sync only drops the log. A crash undoes all unsynced changes, newest first, and the
 //! `disks` crate decides which of them survive.
 
-use disks::{DiskModel, Synced};
-
-use super::chunks::Chunks;
+use disks::{Contents, DiskModel, Synced};
 
 /// The disk writes a sector completely or not at all.
 pub const SECTOR_BYTES: u64 = 512;
@@ -19,10 +17,11 @@ enum Status {
     Lost,
 }
 
+/// A change, with the bytes that it replaced.
 #[derive(Debug)]
 enum Kind {
-    Write { offset: u64, len: u64 },
-    Truncate { len: u64 },
+    Write { offset: u64, len: u64, len_before: u64, overwritten: Vec<u8> },
+    Truncate { len: u64, before: Contents },
 }
 
 #[derive(Debug)]
@@ -30,22 +29,19 @@ struct Change {
     sequence: u64,
     status: Status,
     kind: Kind,
-    len_before: u64,
-    /// The bytes that the change overwrote or cut off.
-    undo: Vec<u8>,
 }
 
 /// The content of one file.
 #[derive(Default, Debug)]
 pub(crate) struct Content {
-    bytes: Chunks,
+    bytes: Contents,
     changes: Vec<Change>,
     durable_len: u64,
 }
 
 impl Content {
     pub(crate) fn len(&self) -> u64 {
-        self.bytes.len() as u64
+        self.bytes.length()
     }
 
     /// The synced length.
@@ -55,23 +51,23 @@ impl Content {
 
     /// Copies a range. It ends at the end of the file.
     pub(crate) fn range(&self, offset: u64, len: u64) -> Vec<u8> {
-        let end = offset.saturating_add(len).min(self.len()) as usize;
-        let start = (offset as usize).min(end);
-        self.bytes.copy(start, end)
+        self.bytes.read(offset, len)
     }
 
     pub(crate) fn write(&mut self, sequence: u64, offset: u64, data: &[u8]) {
-        let undo = self.range(offset, data.len() as u64);
-        let kind = Kind::Write { offset, len: data.len() as u64 };
-        self.changes.push(Change { sequence, status: Status::Pending, kind, len_before: self.len(), undo });
-        self.bytes.put(offset as usize, data);
+        if data.is_empty() {
+            return;
+        }
+        let len = data.len() as u64;
+        let kind = Kind::Write { offset, len, len_before: self.len(), overwritten: self.range(offset, len) };
+        self.changes.push(Change { sequence, status: Status::Pending, kind });
+        self.bytes.write(offset, data);
     }
 
     pub(crate) fn truncate(&mut self, sequence: u64, len: u64) {
-        let undo = self.range(len, u64::MAX - len);
-        let kind = Kind::Truncate { len };
-        self.changes.push(Change { sequence, status: Status::Pending, kind, len_before: self.len(), undo });
-        self.bytes.resize(len as usize);
+        let kind = Kind::Truncate { len, before: self.bytes.clone() };
+        self.changes.push(Change { sequence, status: Status::Pending, kind });
+        self.bytes.set_length(len);
     }
 
     /// Makes the changes before number `mark` durable.
@@ -85,7 +81,7 @@ impl Content {
         let forgotten = self.changes.iter().take_while(|change| change.status == Status::Durable).count();
         self.changes.drain(..forgotten);
         if self.changes.is_empty() {
-            self.durable_len = self.bytes.len() as u64;
+            self.durable_len = self.bytes.length();
         }
     }
 
@@ -108,7 +104,7 @@ impl Content {
     pub(crate) fn follow(&mut self, inode: u64, replaced: u64, written: u64, disk: &mut disks::Disk) {
         let mut changes = std::mem::take(&mut self.changes);
         let mut data: Vec<Vec<u8>> = changes.iter_mut().rev().map(|change| self.undo(change)).collect();
-        disk.has_file(inode, false, self.range(0, u64::MAX), replaced);
+        disk.has_file(inode, false, self.bytes.clone(), replaced);
         let mut before = Status::Durable;
         for change in &changes {
             let status = match change.status {
@@ -121,31 +117,31 @@ impl Content {
             let data = data.pop().expect("each change has its bytes");
             match change.kind {
                 Kind::Write { offset, .. } => disk.write_all(inode, offset, &data),
-                Kind::Truncate { len } => disk.set_length(inode, len),
+                Kind::Truncate { len, .. } => disk.set_length(inode, len),
             }
         }
         settle(inode, before, Status::Pending, disk);
     }
 
     /// The file has these bytes, which are durable.
-    pub(crate) fn replace(&mut self, bytes: &[u8]) {
-        *self = Self::default();
-        self.bytes.put(0, bytes);
-        self.durable_len = self.len();
+    pub(crate) fn replace(&mut self, bytes: &Contents) {
+        *self = Self { bytes: bytes.clone(), changes: Vec::new(), durable_len: bytes.length() };
     }
 
     /// Undoes a change and returns the bytes that it had written.
     fn undo(&mut self, change: &mut Change) -> Vec<u8> {
-        let undo = std::mem::take(&mut change.undo);
-        let (redo, offset) = match change.kind {
-            Kind::Write { offset, len } => (self.range(offset, len), offset),
-            Kind::Truncate { len } => (Vec::new(), len),
-        };
-        if !undo.is_empty() {
-            self.bytes.put(offset as usize, &undo);
+        match &mut change.kind {
+            Kind::Write { offset, len, len_before, overwritten } => {
+                let written = self.range(*offset, *len);
+                self.bytes.write(*offset, overwritten);
+                self.bytes.set_length(*len_before);
+                written
+            }
+            Kind::Truncate { before, .. } => {
+                self.bytes = std::mem::take(before);
+                Vec::new()
+            }
         }
-        self.bytes.resize(change.len_before as usize);
-        redo
     }
 }
 
@@ -162,8 +158,8 @@ fn settle(inode: u64, before: Status, now: Status, disk: &mut disks::Disk) {
 impl Kind {
     fn len_after(&self, before: u64) -> u64 {
         match *self {
-            Kind::Write { offset, len } => before.max(offset + len),
-            Kind::Truncate { len } => len,
+            Kind::Write { offset, len, .. } => before.max(offset + len),
+            Kind::Truncate { len, .. } => len,
         }
     }
 }

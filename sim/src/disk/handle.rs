@@ -9,12 +9,12 @@ use bytes::Bytes;
 use spin::Mutex;
 
 use super::{Call, Disk, Errno, Inode, fault::Fault, file::Content, names::NameStatus};
-use crate::{event::DiskOp, trace};
+use crate::{event::DiskOp, process::Injected, trace};
 
 /// An open file. It stays usable when its name is renamed or removed.
 #[derive(Clone)]
 pub struct File {
-    pub(super) disk: Disk,
+    pub(crate) disk: Disk,
     pub(super) inode: Arc<Inode>,
     pub(super) path: Arc<str>,
     pub(super) writable: bool,
@@ -40,8 +40,11 @@ impl File {
         let cell = &self.disk.cell;
         let mut bytes = self.inode.content.lock().range(offset, len);
         if cell.faulty.load(Ordering::Relaxed) > 0 {
-            call.event.faulted |= self.inode.patches.lock().apply(offset, &mut bytes);
-            call.event.faulted |= cell.faults.rot(&self.path, self.inode.number, offset, &mut bytes);
+            let is_patched = self.inode.patches.lock().apply(offset, &mut bytes);
+            if cell.faults.rot(&self.path, self.inode.number, offset, &mut bytes) || is_patched {
+                call.event.faulted = true;
+                self.disk.incarnation.injected.add(Injected::Damage, self.disk.core.queue.now_ns());
+            }
             if matches!(call.hit.fault, Some((_, Fault::ShortRead))) && bytes.len() > 1 {
                 bytes.truncate(1 + cell.faults.short(bytes.len() as u64 - 1) as usize);
                 call.event.faulted = true;
@@ -56,7 +59,7 @@ impl File {
     pub async fn write_at(&self, offset: u64, data: impl AsRef<[u8]>) -> io::Result<()> {
         let data = data.as_ref();
         let mut call = self.begin(DiskOp::Write, offset, data.len() as u64).await;
-        let result = self.may_write(&call).and_then(|()| self.write_now(&mut call, Some(offset), data));
+        let result = self.write_or_fail(&mut call, Some(offset), data);
         self.finish(call, result.map(drop))
     }
 
@@ -64,8 +67,22 @@ impl File {
     pub async fn append(&self, data: impl AsRef<[u8]>) -> io::Result<u64> {
         let data = data.as_ref();
         let mut call = self.begin(DiskOp::Append, 0, data.len() as u64).await;
-        let result = self.may_write(&call).and_then(|()| self.write_now(&mut call, None, data));
+        let result = self.write_or_fail(&mut call, None, data);
         self.finish(call, result)
+    }
+
+    /// Like Linux, a write that fails may have stored a prefix of its bytes.
+    fn write_or_fail(&self, call: &mut Call, at: Option<u64>, data: &[u8]) -> Result<u64, Errno> {
+        if !self.writable && !data.is_empty() {
+            return Err(Errno(libc::EBADF));
+        }
+        let result = self.disk.injected_error(call).and_then(|()| self.write_now(call, at, data));
+        if result.is_err() && self.disk.cell.faults.short(2) == 0 {
+            let prefix = &data[..self.disk.cell.faults.short(data.len() as u64) as usize];
+            // The prefix may not fit either.
+            let _ = self.write_now(call, at, prefix);
+        }
+        result
     }
 
     fn write_now(&self, call: &mut Call, at: Option<u64>, data: &[u8]) -> Result<u64, Errno> {
@@ -73,7 +90,7 @@ impl File {
         let len = data.len() as u64;
         let mut content = self.inode.content.lock();
         let offset = at.unwrap_or(content.len());
-        let end = offset.checked_add(len).ok_or(Errno(libc::EFBIG))?;
+        let end = if len == 0 { 0 } else { offset.checked_add(len).ok_or(Errno(libc::EFBIG))? };
         cell.reserve(content.len(), content.len().max(end))?;
         if cell.faulty.load(Ordering::Relaxed) > 0 {
             let mut patches = self.inode.patches.lock();
@@ -108,7 +125,10 @@ impl File {
     /// Sets the length of the file. New bytes are zero.
     pub async fn truncate(&self, len: u64) -> io::Result<()> {
         let call = self.begin(DiskOp::Truncate, len, 0).await;
-        let result = self.may_write(&call).and_then(|()| {
+        let result = self.disk.injected_error(&call).and_then(|()| {
+            if !self.writable {
+                return Err(Errno(libc::EINVAL));
+            }
             let mut content = self.inode.content.lock();
             self.disk.cell.reserve(content.len(), len)?;
             if self.disk.cell.faulty.load(Ordering::Relaxed) > 0 {
@@ -142,10 +162,6 @@ impl File {
             }
         }
         self.finish(call, result)
-    }
-
-    fn may_write(&self, call: &Call) -> Result<(), Errno> {
-        if self.writable { self.disk.injected_error(call) } else { Err(Errno(libc::EBADF)) }
     }
 
     async fn begin(&self, op: DiskOp, offset: u64, len: u64) -> Call {

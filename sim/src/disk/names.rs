@@ -61,7 +61,7 @@ pub(crate) fn parent(path: &str) -> &str {
 
 /// Whether a path is relative, without empty parts, `.` and `..`.
 pub(crate) fn is_valid(path: &str) -> bool {
-    path.split('/').all(|part| !part.is_empty() && part != "." && part != "..")
+    !path.contains('\0') && path.split('/').all(|part| !part.is_empty() && part != "." && part != "..")
 }
 
 fn is_dir(tree: &Tree, path: &str) -> bool {
@@ -115,10 +115,6 @@ impl Names {
     /// The status of a name can change only together with this version.
     pub(crate) fn version(&self) -> u64 {
         self.version
-    }
-
-    pub(crate) fn is_dir(&self, path: &str) -> bool {
-        is_dir(&self.visible, path)
     }
 
     pub(crate) fn list(&self, dir: &str) -> Vec<String> {

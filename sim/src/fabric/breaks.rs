@@ -17,6 +17,9 @@ use crate::{
     simulation::Core,
 };
 
+/// The bytes that Linux accepts for a new connection. Further ones wait in the sender's memory.
+const SOCKET_BUFFER_BYTES: usize = 64 << 10;
+
 impl Core {
     /// Tells the sender of this pipe that this side has dropped both halves of the connection.
     pub(crate) fn close(&self, input: &Arc<Pipe>) {
@@ -29,18 +32,21 @@ impl Core {
     pub(super) fn break_both(&self, out: &Arc<Pipe>, input: &Arc<Pipe>) {
         out.end_sending(Broken::Reset);
         input.end_receiving(Broken::Reset);
-        self.send_reset(input, out);
+        self.send_reset(input, out, Broken::Reset);
     }
 
     /// Sends a reset to the process that sends through `out`. It arrives after all packets in
     /// flight to that process.
-    fn send_reset(&self, out: &Arc<Pipe>, input: &Arc<Pipe>) {
+    fn send_reset(&self, out: &Arc<Pipe>, input: &Arc<Pipe>, ending: Broken) {
         let delay_ns = self.delay_ns(Some(out.to.process), Some(out.from.process));
         let due_ns = (self.queue.now_ns() + delay_ns).max(input.state.lock().last_due_ns);
-        self.queue.push(due_ns, QueuedEvent::Arrival(Arrival::Reset(out.clone(), input.clone())));
+        self.queue.push(due_ns, QueuedEvent::Arrival(Arrival::Reset(out.clone(), input.clone(), ending)));
     }
 
-    /// Removes the listeners of an incarnation that ended and resets its connections.
+    /// Removes the listeners of an incarnation that ended, and ends its connections.
+    ///
+    /// Linux closes the sockets of a dead process normally, unless they have unread data. That depends on timing which
+    /// the simulator lacks, so it draws either ending.
     pub(crate) fn reset_all_of(&self, ended: &Incarnation) {
         let is_ours = |incarnation: &Incarnation| std::ptr::eq(incarnation, ended);
         let (connections, gone) = {
@@ -62,9 +68,14 @@ impl Core {
                 continue;
             }
             // The peer sends through `theirs`. Packets that this side could not send are lost.
-            ours.state.lock().stalled.clear();
+            let mut stream = self.fabric.seed.split("ending").split(ours.connection).stream();
+            let mut state = ours.state.lock();
+            state.stalled.clear();
+            state.loses_rest = state.queued_bytes > SOCKET_BUFFER_BYTES && stream.ratio(1, 2);
+            drop(state);
             if theirs.from.is_alive() && !Pipe::has_ended(&theirs, &ours) {
-                self.send_reset(&theirs, &ours);
+                let is_clean = !ended.has_lost_power() && stream.ratio(1, 2);
+                self.send_reset(&theirs, &ours, if is_clean { Broken::Closed } else { Broken::Reset });
             }
         }
     }
@@ -83,10 +94,10 @@ impl Core {
                 |out: &Pipe, input: &Pipe| out.from.is_alive() && !out.is_forgotten() && !Pipe::has_ended(out, input);
             let (tells_one, tells_other) = (is_open(&there, &here), is_open(&here, &there));
             if tells_one {
-                self.send_reset(&there, &here);
+                self.send_reset(&there, &here, Broken::Reset);
             }
             if tells_other {
-                self.send_reset(&here, &there);
+                self.send_reset(&here, &there, Broken::Reset);
             }
             count += usize::from(tells_one || tells_other);
         }

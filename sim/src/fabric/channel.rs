@@ -94,6 +94,8 @@ pub(crate) struct PipeState {
     pub(crate) last_due_ns: u64,
     /// Nothing passes any more.
     pub(crate) is_forgotten: bool,
+    /// The sender ended before its kernel had the frames that are still under way.
+    pub(crate) loses_rest: bool,
     pub(crate) stalled: VecDeque<Packet>,
     pub(crate) send_end: Option<Broken>,
     pub(crate) recv_end: Option<Broken>,

@@ -10,7 +10,11 @@ use std::{
 use spin::Mutex;
 
 use super::{Arrival, Attempt, Backlog, Broken, Connection, Delivery, Listening};
-use crate::{event_queue::QueuedEvent, process::Incarnation, simulation::Core};
+use crate::{
+    event_queue::QueuedEvent,
+    process::{Incarnation, ProcessId},
+    simulation::Core,
+};
 
 /// The network as a process sees it.
 #[derive(Clone)]
@@ -63,6 +67,15 @@ impl Net {
             .push(self.core.queue.now_ns() + delay_ns, QueuedEvent::Arrival(Arrival::Request(attempt.clone())));
         self.incarnation.traffic.count_request();
         Answered { attempt }.await.inspect_err(|_| self.incarnation.traffic.count_wait())
+    }
+}
+
+impl Core {
+    /// Whether a process has listened at some address, and listens at none now.
+    pub(crate) fn has_stopped_listening(&self, process: ProcessId) -> bool {
+        let state = self.fabric.state.lock();
+        state.last_listeners.values().any(|listener| *listener == process)
+            && state.listening.values().all(|listening| listening.incarnation.process != process)
     }
 }
 

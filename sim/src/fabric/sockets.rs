@@ -17,6 +17,10 @@ use crate::{latency::Latency, process::ProcessId, simulation::Core};
 /// The kinds of steps that have no effect on these sockets.
 pub(crate) const UNREACHABLE_STEPS: [&str; 5] = ["slow-link", "lossy", "filter", "reset", "forget"];
 
+/// The behaviour of real sockets that these lack.
+pub(crate) const SOCKET_GAPS: &str =
+    "split reads, blocked writes and repeated datagrams, which madsim's sockets never have";
+
 /// The address of the first process. The range is reserved for benchmarks, so users hardly assign it themselves.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 

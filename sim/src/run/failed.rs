@@ -8,7 +8,7 @@ use std::time::Duration;
 use harness::{
     Outcome,
     run::{Failure, RUN_TIMEOUT},
-    verdict::{Class, Verdict},
+    verdict::{Class, PLACE_CLAUSE_START, Verdict},
 };
 
 use crate::{
@@ -22,8 +22,16 @@ use crate::{
 /// The most problems that a failure names.
 const PROBLEMS: usize = 4;
 
+const PANICS: &str = "process-panics";
+
+/// A fingerprint keeps this many parts of a path. The earlier ones can differ between hosts.
+const PATH_PARTS: usize = 3;
+
 const NO_PANIC: &str = "a process should return an error instead; if the panic is right, change the plan or the test";
-const NO_ERROR: &str = "handle the error in the process and return `Ok`; let a checker judge the facts that it reports";
+const NO_ERROR: &str = "handle the error in the process; an injected fault excuses it only if it follows at once, or \
+                        names the injected error, and reports no corruption";
+const NO_FOREVER: &str = "madsim-tokio cannot wait for `Duration::MAX`, so pass a finite time, such as a year";
+const NO_CPU_CLOCK: &str = "madsim has no clock for CPU time, so leave the call out if `cfg!(madsim)`";
 
 const NO_RUNTIME: &str = "tokio's own runtime does not run in a simulation; use madsim-tokio in place of tokio, or \
                           `env.spawn` and `env.sleep`; files need `env.disk`";
@@ -38,6 +46,10 @@ const NO_SPIN: &str = "raise `--run-timeout`, or look for tasks that wake each o
 
 /// The ends of tokio's messages for a call outside its runtime. Its panics have no type that would identify them.
 const OUTSIDE_TOKIO: [&str; 2] = ["from the context of a Tokio 1.x runtime", "outside of a `task::LocalSet`"];
+
+/// The starts of the messages with which madsim panics on a legal call, and their remedies.
+const UNSUPPORTED: [(&str, &str); 2] =
+    [("overflow when adding duration to instant", NO_FOREVER), ("unsupported clockid", NO_CPU_CLOCK)];
 
 /// One problem: the process and the place, and how to correct it.
 struct Problem {
@@ -76,9 +88,12 @@ pub(crate) fn stopped(stopped: &Stopped, names: &[String]) -> Outcome {
             (Class::Crash, "process-uses-host", format!("{process} called exit({status})"), NO_EXIT)
         }
         Reason::Abort(None) => (Class::Crash, "process-aborts", format!("{process} aborted"), NO_ABORT),
-        Reason::Abort(Some(Panic { message, location })) => {
-            (Class::Crash, "process-panics", format!("{process} panicked at {location}: {message}"), NO_PANIC_IN_DROP)
-        }
+        Reason::Abort(Some(Panic { message, location })) => (
+            Class::Crash,
+            PANICS,
+            format!("{process} panicked at {location}: {message}"),
+            panic_remedy(message, NO_PANIC_IN_DROP),
+        ),
         Reason::Fault(signal) => (Class::Crash, "process-aborts", format!("{process} got signal {signal}"), NO_FAULT),
         Reason::Stuck(limit) => {
             (Class::Harness, RUN_TIMEOUT, format!("{process} does not yield\n{}", timeout(limit)), NO_LOOP)
@@ -88,7 +103,28 @@ pub(crate) fn stopped(stopped: &Stopped, names: &[String]) -> Outcome {
         }
     };
     let verdict = Verdict::new(class, check, format!("{what}\nit was in {task}\nremedy: {remedy}"), 0, 0, 0);
-    Outcome::from_verdict(verdict)
+    let mut outcome = Outcome::from_verdict(verdict);
+    if let Reason::Abort(Some(Panic { location, .. })) = &stopped.reason {
+        add_place(&mut outcome, location);
+    }
+    outcome
+}
+
+/// If the verdict is a panic, appends its place to the fingerprint. All `unwrap`s have the same message.
+pub(crate) fn add_place(outcome: &mut Outcome, location: &str) {
+    if outcome.verdict.check == PANICS {
+        let start = location.rmatch_indices('/').nth(PATH_PARTS - 1).map_or(0, |(slash, _)| slash + 1);
+        let fingerprint = format!("{}{PLACE_CLAUSE_START}{}", outcome.verdict.fingerprint, &location[start..]);
+        outcome.set_verdict(Verdict { fingerprint, ..outcome.verdict.clone() });
+    }
+}
+
+fn panic_remedy(message: &str, otherwise: &'static str) -> &'static str {
+    match UNSUPPORTED.iter().find(|(start, _)| message.starts_with(start)) {
+        Some((_, remedy)) => remedy,
+        None if OUTSIDE_TOKIO.iter().any(|text| message.contains(text)) => NO_RUNTIME,
+        None => otherwise,
+    }
 }
 
 fn refused(call: &RefusedCall, names: &[String]) -> Problem {
@@ -106,9 +142,9 @@ fn ended(failure: &ProcessFailure) -> Problem {
     let after = Duration::from_nanos(*true_ns);
     match cause {
         Cause::Panicked { message, location } => Problem {
-            check: "process-panics",
+            check: PANICS,
             what: format!("process `{process}` panicked at {location}: {message} (after {after:?})"),
-            remedy: if OUTSIDE_TOKIO.iter().any(|text| message.contains(text)) { NO_RUNTIME } else { NO_PANIC },
+            remedy: panic_remedy(message, NO_PANIC),
         },
         Cause::Failed(error) => Problem {
             check: "process-fails",

@@ -7,7 +7,6 @@ use std::fmt;
 
 use madsim::time::TimeHandle;
 use tracing::{Dispatch, Event, Subscriber};
-use tracing_log::LogTracer;
 use tracing_subscriber::{
     EnvFilter,
     fmt::{
@@ -22,8 +21,6 @@ use crate::{sim_env::SPAN_TARGET, task};
 /// Returns a log of the lines that pass a filter in `tracing`'s language. `names` are those of all processes.
 pub(super) fn new(filter: &str, names: &[String]) -> Result<Dispatch, String> {
     let filter = EnvFilter::try_new(filter).map_err(|error| format!("`{filter}` is not a log filter: {error}"))?;
-    // This fails if the program has its own logger for the `log` crate, which then keeps those lines.
-    let _ = LogTracer::init();
     let line = Line { names: names.to_vec(), rest: Format::default().without_time().with_level(false) };
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
     Ok(Dispatch::new(log.event_format(line).finish()))

@@ -4,7 +4,7 @@ use std::{
     fmt::Debug,
     ops::Deref,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
@@ -13,13 +13,16 @@ use env::{Env, EventSink};
 use harness::{
     Body, Plan, System,
     event::{NodeId, SimulatorEvent},
+    evidence::{Evidence, Row, Term},
     recorder::EventRecorder,
 };
+use spin::Mutex;
 
 use super::{costs::Counts, translate};
 use crate::{
     Handle, Observer, ProcessId, TraceStep,
     event::{Event, Stamp, SystemEvent},
+    process::Injected,
     task::outside_process,
 };
 
@@ -35,7 +38,13 @@ pub struct Recorder<S: System> {
     /// Whether the run is made for a report.
     wants_messages: bool,
     costs: Counts,
+    /// The rows that the run adds to its outcome.
+    evidence: Mutex<Evidence>,
+    /// Sees each frame, with its sender and its receiver.
+    pub(crate) frame_watcher: OnceLock<FrameWatcher>,
 }
+
+type FrameWatcher = Box<dyn Fn(ProcessId, ProcessId, &[u8]) + Send + Sync>;
 
 #[derive(Default)]
 struct FactCounts {
@@ -51,7 +60,22 @@ impl<S: System> Recorder<S> {
         let wants_messages = events.wants_messages();
         let fact_counts = (0..processes).map(|_| FactCounts::default()).collect();
         let reports_starts = AtomicBool::new(S::MANAGES_PROCESSES);
-        Arc::new(Self { events, fact_counts, reports_starts, detailed, wants_messages, costs: Counts::default() })
+        let (costs, evidence, frame_watcher) = Default::default();
+        Arc::new(Self { events, fact_counts, reports_starts, detailed, wants_messages, costs, evidence, frame_watcher })
+    }
+
+    /// Adds a row to the evidence of the run, unless it has that row.
+    pub(crate) fn note(&self, row: Row) {
+        self.evidence.lock().set(row, 1);
+    }
+
+    /// Adds a sentence that even a short summary prints.
+    pub(crate) fn notice(&self, sentence: &str) {
+        self.note(Row::Notice(Term::of_words(sentence)));
+    }
+
+    pub(super) fn add_evidence_to(&self, evidence: &mut Evidence) {
+        evidence.extend(self.evidence.lock().rows().map(|(row, count)| (row.clone(), count)));
     }
 
     /// The environment of one incarnation, with the failpoints of the system and the defects of the
@@ -150,6 +174,9 @@ impl<S: System> Deref for Recorder<S> {
 impl<S: System> Observer for Recorder<S> {
     fn observe(&self, step: &TraceStep) {
         self.costs.on(step);
+        if let (Some(watch), Event::Frame(frame)) = (self.frame_watcher.get(), &step.event) {
+            watch(frame.from, frame.to, &frame.bytes);
+        }
         if self.wants_messages {
             self.message(step);
         }
@@ -192,7 +219,10 @@ impl<S: System> EventSink<S::Fact> for ProcessSink<S> {
 }
 
 impl<S: System> failpoints::Observer for ProcessSink<S> {
-    fn fired(&self, site: &'static failpoints::Site, _action: &failpoints::Action, _hit: u64) {
+    fn fired(&self, site: &'static failpoints::Site, action: &failpoints::Action, _hit: u64) {
+        if matches!(action, failpoints::Action::Return(_)) {
+            self.handle.note_injected(Injected::Failpoint(site.name()));
+        }
         outside_process(|| self.recorder.failpoint_fired(node_id(self.handle.id()), stamp(self.handle.stamp()), site));
     }
 }

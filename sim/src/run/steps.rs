@@ -29,6 +29,12 @@ pub trait Actor<S: System>: Send + Sync + 'static {
     /// until [`Steps::end_faults`].
     fn act(&self, action: &S::Action, steps: &Steps<S>) -> (Vec<ActiveFault>, Option<Nanos>);
 
+    /// Decides whether an action may begin now. The error says why it must not.
+    fn admit(&self, action: &S::Action, steps: &Steps<S>) -> Result<(), String> {
+        let _ = (action, steps);
+        Ok(())
+    }
+
     /// The process that an action concerns, if it concerns one.
     fn process(&self, action: &S::Action) -> Option<ProcessId> {
         let _ = action;
@@ -177,6 +183,11 @@ impl<S: System> Steps<S> {
         self.state.lock().faults.values().any(|faults| !faults.is_empty())
     }
 
+    /// Returns the actions whose faults last.
+    pub(crate) fn lasting_actions(&self) -> Vec<S::Action> {
+        self.state.lock().faults.keys().filter_map(|position| self.fired_action(*position)).collect()
+    }
+
     /// Completes when no step is left.
     pub async fn finished(&self) {
         while self.is_busy() {
@@ -292,11 +303,12 @@ impl<S: System> Steps<S> {
             }
         }
         let Run { sim, plan, recorder } = &self.run;
-        let action = &match self.resolve_roles(position) {
+        let resolved = self.resolve_roles(position).map_err(|role| format!("no node had the role `{role}`"));
+        let action = &match resolved.and_then(|action| self.actor.admit(&action, self).map(|()| action)) {
             Ok(action) => action,
-            Err(role) => {
+            Err(why) => {
                 recorder.step_done(position, &plan.steps[position].action, sim.true_ns());
-                recorder.step_did_nothing(position, format!("no node had the role `{role}`"));
+                recorder.step_did_nothing(position, why);
                 return self.release_followers(position);
             }
         };

@@ -62,6 +62,20 @@ impl<'a, S: System> Clients<'a, S> {
         traffic.waits > 0 && traffic.answers == 0 && checked_facts == 0
     }
 
+    /// Returns the reason why they cannot show that the system answers after the faults, if there is one.
+    pub(super) fn gap(&self, had_returned: bool) -> Option<&'static str> {
+        if had_returned {
+            Some("answers after the faults, in runs whose clients had already returned")
+        } else if !self.names.is_empty()
+            && self.runner.run.sim.core.uses_sockets()
+            && self.activity().checked_facts == 0
+        {
+            Some("answers to clients on madsim's sockets, because no invariant reads their facts")
+        } else {
+            None
+        }
+    }
+
     fn are_waiting(&self) -> bool {
         let now = self.activity().traffic;
         now.is_unanswered && now.waits > self.before.traffic.waits

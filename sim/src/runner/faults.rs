@@ -51,11 +51,6 @@ fn on_machine<S: System>(
     let (runner, process) = (hooks.runner(), &machine.process);
     let (recorder, ending) = (runner.run.recorder.clone(), machine.clone());
     let until = |lasting: &Option<Nanos>, end: Box<dyn FnOnce() + Send>| Ok((vec![ActiveFault::Other(end)], *lasting));
-    let excuse_errors = || {
-        if !S::MANAGES_PROCESSES {
-            machine.excuse_injected_errors();
-        }
-    };
     match action {
         Action::Pause { lasting, .. } => {
             machine.pause(position);
@@ -87,18 +82,13 @@ fn on_machine<S: System>(
             if action.as_str() != "off" {
                 runner.failpoint_steps.lock().push((position, site.to_string()));
             }
-            excuse_errors();
         }
         Action::DiskFault { kind, path, count, delay, lasting, .. } => {
             let guard = process.disk().inject(disk_rule(*kind, path.as_deref(), *count, *delay));
-            let errors = usize::from(*kind != DiskFault::Stall);
-            machine.state.lock().disk_errors += errors;
-            excuse_errors();
             let end = move || {
                 if guard.hits() == 0 {
                     recorder.step_did_nothing(position, format!("no call matched `{}`", guard.paths()));
                 }
-                ending.state.lock().disk_errors -= errors;
             };
             return until(lasting, Box::new(end));
         }

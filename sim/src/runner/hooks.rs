@@ -34,6 +34,17 @@ pub trait Hooks<S: System>: Send + Sync + 'static {
         (Vec::new(), None)
     }
 
+    /// Decides whether a general step may begin now. The error says why it must not.
+    fn admit(&self, action: &Action, steps: &Steps<S>) -> Result<(), String> {
+        let _ = (action, steps);
+        Ok(())
+    }
+
+    /// Whether a node has finished its start. A rolling upgrade waits for that.
+    fn is_ready(&self, name: &str) -> bool {
+        self.runner().is_up(name)
+    }
+
     /// The one process that a step that is not general injects a fault into, if there is one.
     fn own_target(&self, action: &S::Action) -> Option<ProcessId> {
         let _ = action;

@@ -2,20 +2,12 @@
 //!
 //! Faults can overlap, so a machine lists the steps that keep it down or paused. It continues when the last one ends.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use failpoints::{Points, SetError};
 use spin::Mutex;
 
-use crate::{Handle, Process, process::Supervision};
-
-/// Restarts a process after each error that an injected fault may have caused.
-const AFTER_INJECTED_ERROR: Supervision = Supervision {
-    backoff_min: Duration::from_millis(100),
-    backoff_max: Duration::from_millis(100),
-    loop_exits: u32::MAX,
-    loop_window: Duration::ZERO,
-};
+use crate::{Handle, Process};
 
 /// One process of a cluster. It keeps its disk, its release and its failpoints when it restarts.
 pub struct Machine {
@@ -48,10 +40,8 @@ pub(super) struct State {
     pauses: Vec<usize>,
     /// The number of steps that keep the disk's statistics unreadable.
     pub(super) unreadable_stats: usize,
-    /// The number of disk faults that return errors now.
-    pub(super) disk_errors: usize,
-    /// Whether errors were injected during the current incarnation, so that it may exit with one.
-    pub(super) may_fail: bool,
+    /// The time until which a fault may keep the process from reacting.
+    pub(super) delayed_until_ns: u64,
     /// The actions of the failpoints that steps have set, by site.
     failpoints: BTreeMap<String, String>,
     incarnation: Option<Incarnation>,
@@ -111,18 +101,17 @@ impl Machine {
             points.set(site, action).expect("the step has checked the site and the action");
         }
         state.incarnation = Some(Incarnation { handle: handle.clone(), points: points.clone() });
-        state.may_fail = false;
     }
 
-    /// If a fault makes calls fail now, lets the incarnation exit with an error, after which it is restarted.
-    pub(super) fn excuse_injected_errors(&self) {
+    /// Whether a step has ended the process, or one of its failpoints may do so.
+    pub(crate) fn is_condemned(&self) -> bool {
+        let state = self.state.lock();
+        state.is_kept_down || state.failpoints.values().any(|action| returns_error(action))
+    }
+
+    pub(super) fn delay_until(&self, time_ns: u64) {
         let mut state = self.state.lock();
-        state.may_fail |= state.disk_errors > 0 || state.failpoints.values().any(|action| returns_error(action));
-        if state.may_fail && self.process.is_running() {
-            self.process.set_supervised(AFTER_INJECTED_ERROR);
-        } else if self.process.is_running() {
-            self.process.stop_supervising();
-        }
+        state.delayed_until_ns = state.delayed_until_ns.max(time_ns);
     }
 
     pub(super) fn pause(&self, position: usize) {
@@ -147,11 +136,14 @@ impl Machine {
         end_last(&mut self.state.lock().outages, position) && !self.process.is_running()
     }
 
-    /// Ends all faults of the disk and the failpoints, and resumes the process.
-    pub(super) fn heal(&self) {
+    /// Ends all faults of the disk and the failpoints, and resumes the process. Their effects end at `end_ns`.
+    pub(super) fn heal(&self, end_ns: u64) {
         self.process.disk().heal();
         self.process.resume();
-        self.state.lock().failpoints.clear();
+        let mut state = self.state.lock();
+        state.failpoints.clear();
+        state.delayed_until_ns = state.delayed_until_ns.min(end_ns);
+        drop(state);
         if let Some(incarnation) = self.incarnation() {
             incarnation.points.all_off();
         }
@@ -165,7 +157,7 @@ fn end_last(steps: &mut Vec<usize>, position: usize) -> bool {
     was_only
 }
 
-fn returns_error(action: &str) -> bool {
+pub(crate) fn returns_error(action: &str) -> bool {
     let terms = action.parse::<failpoints::Actions>();
     terms.is_ok_and(|it| it.terms().iter().any(|term| matches!(term.action, failpoints::Action::Return(_))))
 }

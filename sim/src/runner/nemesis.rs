@@ -10,13 +10,14 @@ use std::{
 };
 
 use env::SILENCE_MAX;
+use failpoints::Actions;
 use futures::future::{Either, select};
 use harness::{
     System,
     plan::{Endpoint, Nanos, Node, When},
 };
 
-use super::{Action, Hooks, Lasting, Runner, faults};
+use super::{Action, DiskFault, Hooks, Lasting, Runner, faults, upgrade};
 use crate::{
     ProcessId,
     run::{ActiveFault, Actor, Steps},
@@ -48,6 +49,10 @@ impl<S: System> Actor<S> for Nemesis<S> {
             recorder.step_did_nothing(position, why);
             (Vec::new(), None)
         })
+    }
+
+    fn admit(&self, action: &S::Action, steps: &Steps<S>) -> Result<(), String> {
+        self.hooks.general_step(action).map_or(Ok(()), |general| self.hooks.admit(&general, steps))
     }
 
     fn process(&self, action: &S::Action) -> Option<ProcessId> {
@@ -112,6 +117,9 @@ impl<S: System> Nemesis<S> {
     fn begin(&self, own: &S::Action, action: &Action, steps: &Steps<S>) -> Result<Lasting, String> {
         let (hooks, runner, position) = (self.hooks.clone(), self.runner(), steps.acting());
         runner.lingering_ns.fetch_max(lingers_for(action).0, Relaxed);
+        if let (Some(node), Some(delay)) = (action.node(), delays_for(action)) {
+            runner.machine(node.as_str()).delay_until(runner.run.sim.true_ns().saturating_add(delay.0));
+        }
         if let Action::PowerLoss { node, .. } | Action::Crash { node, .. } | Action::Stop { node } = action {
             runner.machine(node.as_str()).state.lock().is_kept_down = true;
         }
@@ -138,7 +146,9 @@ impl<S: System> Nemesis<S> {
                 });
             }
             Action::Restart { node, release } => hooks.start(node.as_str(), release.as_ref().map(|it| it.as_str())),
-            Action::Upgrade { release, every, nodes } => self.upgrade(release.as_str(), *every, *nodes, steps),
+            Action::Upgrade { release, every, nodes } => {
+                upgrade::begin(&hooks, release.as_str(), *every, *nodes, steps)
+            }
             Action::Wipe { node } => {
                 runner.wipe(node.as_str());
                 hooks.start(node.as_str(), None);
@@ -172,21 +182,6 @@ impl<S: System> Nemesis<S> {
         Ok((Vec::new(), None))
     }
 
-    /// Restarts the first `count` nodes as another release, with a pause of `every` between them.
-    fn upgrade(&self, release: &str, every: Option<Nanos>, count: Option<u64>, steps: &Steps<S>) {
-        for (number, name) in (0..count.unwrap_or(u64::MAX)).zip(self.hooks.upgraded()) {
-            let (release, hooks) = (release.to_owned(), self.hooks.clone());
-            steps.later(Nanos(every.unwrap_or_default().0.saturating_mul(number)), move |steps| {
-                if !steps.is_over() {
-                    steps.spawn(async move {
-                        hooks.runner().stop(&name).await;
-                        hooks.start(&name, Some(&release));
-                    });
-                }
-            });
-        }
-    }
-
     fn restore(&self, steps: &Steps<S>) {
         let (busy, hooks) = (steps.hold(), self.hooks.clone());
         self.runner().run.sim.spawn(async move {
@@ -217,6 +212,19 @@ fn lingers_for(action: &Action) -> Nanos {
         Action::Forget { .. } => Nanos(SILENCE_MAX.as_nanos() as u64),
         _ => Nanos::ZERO,
     }
+}
+
+/// Returns how long a step can keep its node from reacting.
+fn delays_for(action: &Action) -> Option<Nanos> {
+    let lasting = match action {
+        Action::Pause { lasting, .. }
+        | Action::HoldTask { lasting, .. }
+        | Action::HangDisk { lasting, .. }
+        | Action::DiskFault { kind: DiskFault::Stall, lasting, .. } => *lasting,
+        Action::Failpoint { action, .. } if action.as_str().parse::<Actions>().ok()?.waiting().is_some() => None,
+        _ => return None,
+    };
+    Some(Nanos(lasting.map_or(u64::MAX, |lasting| lasting.0.saturating_add(lingers_for(action).0))))
 }
 
 /// Whether a step `lift` for this node, or for all, ends the fault of an action.

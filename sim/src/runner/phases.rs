@@ -1,15 +1,12 @@
 //! The phases of a run: boot, steps, healing and convergence.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc};
 
 use futures::future::{Either, select};
 use harness::{System, run::Failure};
 
 use super::{Hooks, nemesis::Nemesis};
 use crate::run::{Steps, failed};
-
-/// How long a fault without an end continues after the last step.
-const LAST_FAULT: Duration = Duration::from_secs(1);
 
 /// Runs all phases. Pass it to [`run`](crate::run::run), which ends them at the first violation.
 ///
@@ -34,7 +31,7 @@ async fn in_order<S: System>(hooks: Arc<dyn Hooks<S>>) -> Result<(), Failure> {
     steps.finished().await;
     // A fault without an end may have begun just now. Systems that manage their processes set the length of a run.
     if !S::MANAGES_PROCESSES && (steps.has_active_faults() || !runner.failpoint_steps.lock().is_empty()) {
-        runner.run.sim.sleep(LAST_FAULT).await;
+        runner.run.sim.sleep(runner.times.quiet).await;
     }
 
     runner.end_steps(&steps);

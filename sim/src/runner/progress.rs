@@ -11,6 +11,7 @@ use env::SILENCE_MAX;
 use harness::{
     System,
     check::Violation,
+    evidence::{Row, Term},
     plan::{Action as _, Nanos},
     run::Failure,
     system::Setup as _,
@@ -26,13 +27,7 @@ use crate::{
 /// The name that reports show in place of a checker.
 pub(crate) const CHECK: &str = "recovers";
 
-/// The time for a recovery, unless the system sets another. It allows for backoffs that grew during a long outage.
-pub(crate) const RECOVERY_LIMIT: Nanos = Nanos::secs(60);
-
-/// How long a run continues without faults before progress counts, so that a reply in flight does not.
-pub(crate) const QUIET: Duration = Duration::from_secs(1);
-
-const POLL: Duration = Duration::from_millis(20);
+pub(super) const POLL: Duration = Duration::from_millis(20);
 
 impl<S: System> Runner<S> {
     pub(crate) fn clients(&self) -> Vec<String> {
@@ -108,9 +103,15 @@ impl<'a, S: System> Progress<'a, S> {
 /// Waits for the next sign of progress, while faults go on.
 pub(crate) async fn settle<S: System>(runner: &Runner<S>) -> Result<(), String> {
     let progress = Progress::new(runner, true);
-    let before = progress.count();
-    let has_progressed = runner.wait_until(RECOVERY_LIMIT.duration(), || progress.count() != before).await;
-    if has_progressed { Ok(()) } else { Err(format!("no checker saw progress within {RECOVERY_LIMIT}")) }
+    await_change(runner, || progress.count()).await
+}
+
+/// Waits until a count of progress changes. At the start of a run, the processes may have been quicker than the step.
+pub(crate) async fn await_change<S: System>(runner: &Runner<S>, count: impl Fn() -> u64) -> Result<(), String> {
+    let (patience, is_start) = (runner.times.patience, Nanos(runner.run.sim.true_ns()).duration() < POLL);
+    let before = if is_start { 0 } else { count() };
+    let has_changed = runner.wait_until(patience.duration(), || count() != before).await;
+    if has_changed { Ok(()) } else { Err(format!("no checker saw progress within {patience}")) }
 }
 
 /// Checks for progress after the faults have ended. `has_all_checks` is false if the user has disabled a checker.
@@ -120,7 +121,7 @@ pub(crate) async fn converge<S: System>(runner: &Runner<S>, has_all_checks: bool
     let (count_at_healing, clients_at_healing) = (progress.count(), clients.still_running());
     // Both ends of a forgotten connection must notice it before the checkers finish.
     let forgets = runner.run.plan.steps.iter().any(|step| step.action.kind() == "forget");
-    runner.run.sim.sleep(if forgets { SILENCE_MAX + QUIET } else { QUIET }).await;
+    runner.run.sim.sleep(runner.times.quiet + if forgets { SILENCE_MAX } else { Duration::ZERO }).await;
     runner.complete_recording();
     // A system without checkers tests only that no process fails.
     if runner.run.recorder.tallies().is_empty() {
@@ -144,7 +145,7 @@ async fn require<S: System>(
     has_progressed: impl Fn() -> bool,
 ) -> Result<(), Failure> {
     let required_within = Some(knobs::get(&runner.run.plan, knobs::RECOVERS_WITHIN)).filter(|it| *it > Nanos::ZERO);
-    let limit = required_within.unwrap_or(RECOVERY_LIMIT);
+    let limit = required_within.unwrap_or(runner.times.patience);
     let (running, had_returned) = (clients.still_running(), clients.have_returned());
     let is_working = || clients.have_returned() || (has_progressed() && running.are_answered());
     runner.wait_until(runner.allow_for_faults(limit), is_working).await;
@@ -156,6 +157,9 @@ async fn require<S: System>(
     let watched = if clients.have_returned() { at_healing } else { &running };
     if has_finished || (has_progressed() && !watched.lack_answers()) {
         runner.run.recorder.with_targets(|recording| recording.makes_progress = true);
+        if let Some(gap) = clients.gap(had_returned) {
+            runner.run.recorder.note(Row::Gap(Term::of_words(gap)));
+        }
         return Ok(());
     }
 

@@ -16,7 +16,7 @@ mod targets;
 
 use harness::{
     Plan, Seed, Stream, System,
-    plan::{Between, Nanos, Ratio},
+    plan::{Between, Nanos, Ratio, Step, When},
     shapes::Turn,
 };
 
@@ -31,7 +31,7 @@ use super::{Action, knobs};
 /// The name of the scenario of random plans.
 pub(crate) const SCENARIO: &str = "random";
 
-/// The length of the recording run. It covers timers of up to half a minute.
+/// The length of the recording run after the system's start. It covers timers of up to half a minute.
 const RECORDING: Nanos = Nanos::secs(32);
 
 /// Returns a duration between 1 ms and 4 s. Its order of magnitude is drawn first.
@@ -41,9 +41,9 @@ pub fn any_duration(stream: &mut Stream) -> Nanos {
 }
 
 /// Returns the fault-free plan whose events random plans aim at.
-pub(crate) fn recording_plan<S: System>(setup: S::Setup) -> Plan<S> {
+pub(crate) fn recording_plan<S: System<Action = Action>>(setup: S::Setup) -> Plan<S> {
     let mut plan = Plan::new(SCENARIO, 1, setup);
-    knobs::set(&mut plan, knobs::RUN_FOR, RECORDING);
+    plan.steps = Opening::start().followed_by(vec![Step { when: When::At(RECORDING), action: Action::Note {} }]);
     // With zero latencies, a client without pauses would make this run far more expensive than the others.
     knobs::set(&mut plan, knobs::NET_DELAY, Between::new(Nanos::micros(500), Nanos::millis(2)));
     knobs::set(&mut plan, knobs::DISK_SYNC, Between::new(Nanos::micros(500), Nanos::millis(2)));
@@ -54,17 +54,24 @@ pub(crate) fn recording_plan<S: System>(setup: S::Setup) -> Plan<S> {
 pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut menu: Menu) -> Nanos {
     let root = Seed::new(plan.seed).split(SCENARIO);
     let opening = Opening::draw(&mut menu, &mut root.split("recovery").stream());
+    // A system that starts slowly may still have quick timers, so some plans only wait for its start.
+    let is_quick = menu.pace > 1 && root.split("pace").stream().ratio(1, 3);
+    let start =
+        if (is_quick || menu.limits_outages) && menu.has("settle") { Opening::start() } else { Opening::default() };
+    if is_quick {
+        menu.pace = 1;
+    }
     let (menu, opening_lasts) = (&menu, opening.lasting.0);
     if let Some(limit) = menu.recovers_within {
         knobs::set(plan, knobs::RECOVERS_WITHIN, limit);
     }
     if let Some((steps, lasting)) = short::draw(menu, Turn::of(plan.seed), root.split("short").stream()) {
         add_latencies(plan, &mut root.split("knobs").stream(), Nanos::millis(5));
-        plan.steps = opening.followed_by(steps);
+        plan.steps = start.followed_by(opening.followed_by(steps));
         return Nanos(opening_lasts + lasting.0);
     }
 
-    let horizon = draw_horizon(&mut root.split("horizon").stream(), menu.active_for);
+    let horizon = draw_horizon(&mut root.split("horizon").stream(), menu);
     let stream = &mut root.split("knobs").stream();
     let is_slow = stream.ratio(1, 8);
     add_latencies(plan, stream, if is_slow { Nanos::millis(50) } else { Nanos::millis(5) });
@@ -78,7 +85,7 @@ pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut men
     }
     let lasting = Nanos(opening_lasts + horizon.0);
     knobs::set(plan, knobs::RUN_FOR, lasting);
-    plan.steps = opening.followed_by(episodes::draw(menu, horizon, root));
+    plan.steps = start.followed_by(opening.followed_by(episodes::draw(menu, horizon, root)));
     lasting
 }
 
@@ -100,10 +107,10 @@ pub(crate) fn add_latencies<S: System>(plan: &mut Plan<S>, stream: &mut Stream, 
 }
 
 /// Long plans cost more, so they are rarer. Faults after the system's last event test little.
-fn draw_horizon(stream: &mut Stream, active_for: Option<Nanos>) -> Nanos {
+fn draw_horizon(stream: &mut Stream, menu: &Menu) -> Nanos {
     let (least, most) = if stream.ratio(1, 7) { (8_000, 40_000) } else { (500, 8_000) };
-    let horizon = time(stream, Nanos::millis(least), Nanos::millis(most));
-    match active_for {
+    let horizon = menu.paced(time(stream, Nanos::millis(least), Nanos::millis(most)));
+    match menu.active_for {
         Some(active) if stream.ratio(3, 4) => horizon.min(Nanos(rounded(2 * active.0)).max(Nanos::millis(10))),
         _ => horizon,
     }

@@ -6,7 +6,7 @@ use std::{
     panic::Location,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -15,14 +15,19 @@ use env::Env;
 use harness::{
     System,
     event::{FileLeft, SimulatorEvent},
+    evidence::Row,
+    limits::Limit,
+    plan::Nanos,
+    verdict,
 };
 use spin::Mutex;
 use tracing::Instrument as _;
 
-use super::{Machine, knobs};
+use super::{Machine, Times, knobs};
 use crate::{
     Exit, Handle, ProcessId,
     disk::CrashKeep,
+    event::Cause,
     run::{Run, Steps},
     task::outside_process,
 };
@@ -30,14 +35,17 @@ use crate::{
 /// The name of the process that sends admin commands, if a system has one. No fault reaches it.
 pub const OPERATOR: &str = "operator";
 
-/// How long a process may take to shut down before it is killed.
+/// How long a process may take to shut down, if the system manages its processes.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
 /// All processes of one run.
 pub struct Runner<S: System> {
     /// The simulation, the plan and the recorder.
     pub run: Run<S>,
+    pub(crate) times: Times,
     machines: BTreeMap<String, Arc<Machine>>,
+    /// Whether a rolling upgrade is under way. The next one waits for its end.
+    pub(super) is_upgrading: AtomicBool,
     /// The number of steps that pause the clients at the moment.
     pub(super) client_pauses: AtomicUsize,
     /// The longest time for which a fault can still have an effect after its end.
@@ -51,11 +59,19 @@ pub struct Runner<S: System> {
 impl<S: System> Runner<S> {
     /// Takes over the processes of `run`, and applies the plan's [`knobs`] to their disks and links. It starts none.
     pub fn new(run: &Run<S>) -> Arc<Self> {
+        Self::with_times(run, Times::new(1, Some(knobs::get(&run.plan, knobs::RECOVERS_WITHIN))))
+    }
+
+    pub(crate) fn with_times(run: &Run<S>, times: Times) -> Arc<Self> {
         let disk = knobs::disk_config(&run.plan.knobs, S::knobs());
         let mut machines = BTreeMap::new();
         for process in run.sim.processes() {
             process.disk().set_config(disk.clone());
-            machines.insert(process.name().to_string(), Arc::new(Machine::new(process)));
+            let machine = Arc::new(Machine::new(process));
+            if !S::MANAGES_PROCESSES {
+                excuse_injected_errors(run, &machine, times);
+            }
+            machines.insert(machine.process.name().to_string(), machine);
         }
         run.sim.fabric().set_default_link(knobs::link(&run.plan.knobs, S::knobs()));
         run.recorder.reports_starts.store(true, Relaxed);
@@ -64,7 +80,9 @@ impl<S: System> Runner<S> {
         }
         Arc::new(Self {
             run: run.clone(),
+            times,
             machines,
+            is_upgrading: AtomicBool::new(false),
             client_pauses: AtomicUsize::new(0),
             lingering_ns: AtomicU64::new(0),
             open_expectations: Mutex::default(),
@@ -94,8 +112,8 @@ impl<S: System> Runner<S> {
 
     /// Starts a process that runs `main`, unless it is lost. Kills the process first if it runs.
     ///
-    /// Unless the system [manages its processes](System::MANAGES_PROCESSES), the runner restarts one that returns an
-    /// error while a step injects errors.
+    /// Unless the system [manages its processes](System::MANAGES_PROCESSES), the runner restarts one that exits
+    /// because of an injected error.
     #[track_caller]
     pub fn start<F, Fut>(&self, name: &str, main: F)
     where
@@ -122,19 +140,11 @@ impl<S: System> Runner<S> {
         self.machine(name).process.start_from(place, move |handle| {
             let env = recorder.env(&handle, &plan);
             machine.begin(&handle, &env.points);
-            if !S::MANAGES_PROCESSES {
-                machine.excuse_injected_errors();
-            }
             let started = outside_process(|| SimulatorEvent::ProcessStarted { release: machine.release().into() });
             recorder.simulator(handle.stamp(), handle.id(), handle.incarnation(), started);
 
-            let (span, machine) = (handle.span(), machine.clone());
-            let main = main(handle.clone(), env).instrument(span);
-            async move {
-                let exit: Exit = main.await.into();
-                // No supervisor excuses the error of a process that was asked to stop.
-                if handle.is_stop_requested() && machine.state.lock().may_fail { Exit::Done } else { exit }
-            }
+            let span = handle.span();
+            main(handle, env).instrument(span)
         });
     }
 
@@ -143,8 +153,7 @@ impl<S: System> Runner<S> {
         let process = &self.machine(name).process;
         let disk = process.disk();
         let lengths = || -> BTreeMap<_, _> {
-            let length = |path: &_| disk.read(path).map(|bytes| bytes.len() as u64);
-            disk.visible_paths().into_iter().map(|path| (path.clone(), length(&path))).collect()
+            disk.visible_paths().into_iter().map(|path| (path.clone(), disk.len(&path))).collect()
         };
         let before = lengths();
         process.stop_supervising();
@@ -164,7 +173,18 @@ impl<S: System> Runner<S> {
     pub async fn stop(&self, name: &str) {
         let process = &self.machine(name).process;
         process.stop_supervising();
-        process.stop(STOP_LIMIT).await;
+        let patience = self.times.patience;
+        if S::MANAGES_PROCESSES {
+            process.stop(STOP_LIMIT).await;
+        } else if process.stop(patience.duration()).await == Some(Cause::StopOverdue) {
+            self.run.recorder.notice(&format!("`{}` did not stop within {patience}, and was killed", group_name(name)));
+        }
+    }
+
+    /// Whether a process runs, was not asked to stop, and listens if it has ever done so.
+    pub(crate) fn is_up(&self, name: &str) -> bool {
+        self.machine(name).incarnation().is_some_and(|it| !it.handle.is_stop_requested())
+            && !self.run.sim.core.has_stopped_listening(self.id(name))
     }
 
     /// Kills a process and wipes its disk.
@@ -186,7 +206,8 @@ impl<S: System> Runner<S> {
     /// Ends all faults of the network, disks and failpoints, and resumes paused processes.
     pub fn heal(&self) {
         self.run.sim.fabric().heal();
-        self.machines.values().for_each(|machine| machine.heal());
+        let end_ns = self.run.sim.true_ns().saturating_add(self.lingering_ns.load(Relaxed));
+        self.machines.values().for_each(|machine| machine.heal(end_ns));
     }
 
     /// Lets no further step take effect, ends all faults, and reports `Healed`. It starts no process.
@@ -201,4 +222,28 @@ impl<S: System> Runner<S> {
         let operator = self.machines.get(OPERATOR).map_or(ProcessId::from_index(0), |machine| machine.process.id());
         self.record(operator, SimulatorEvent::Healed {});
     }
+}
+
+/// Lets a process exit because of an injected error, and makes the summary quote that exit.
+fn excuse_injected_errors<S: System>(run: &Run<S>, machine: &Arc<Machine>, times: Times) {
+    let (run, shared) = (run.clone(), machine.clone());
+    machine.process.set_excuse(Arc::new(move |errors, message| {
+        let delayed_until_ns = shared.state.lock().delayed_until_ns;
+        let is_recent = |time_ns: u64| {
+            Nanos(run.sim.true_ns().saturating_sub(time_ns.max(delayed_until_ns))).duration() <= times.quiet
+        };
+        let is_excused = errors.explain(message.unwrap_or_default(), is_recent);
+        if is_excused {
+            let quoted = message.map_or_else(|| "no error".to_owned(), verdict::normal);
+            let group = group_name(shared.process.name());
+            run.recorder.notice(&format!("excused an exit of `{group}` after an injected error: {quoted}"));
+            run.recorder.note(Row::Limit(Limit::Excuses));
+        }
+        is_excused
+    }));
+}
+
+/// Returns the name of a process without its number.
+pub(super) fn group_name(name: &str) -> &str {
+    name.rsplit_once('-').filter(|(_, number)| number.parse::<u64>().is_ok()).map_or(name, |(group, _)| group)
 }

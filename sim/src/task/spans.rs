@@ -2,6 +2,9 @@
 //!
 //! madsim has no hook for polls, but it enters a `tracing` span around each. So every simulation has this subscriber,
 //! which takes those spans, and passes everything else on to the run's log or the user's own subscriber.
+//!
+//! `tracing` evaluates a line's arguments only if it is enabled, and they may allocate or have other effects. So the
+//! subscriber can enable all of a node's lines, and drop the unwanted ones later.
 
 use std::cell::Cell;
 
@@ -12,9 +15,10 @@ use tracing::{
     subscriber::{DefaultGuard, Interest},
 };
 use tracing_core::span::Current;
+use tracing_log::{LogTracer, NormalizeEvent as _};
 
 use super::{TaskId, outside_process};
-use crate::{entropy, process::ProcessId};
+use crate::{entropy, process::ProcessId, sim_env::SPAN_TARGET};
 
 /// The target of madsim's spans for nodes and tasks. Its events speak of nodes that mean nothing to users.
 const EXECUTOR: &str = "madsim::sim::task";
@@ -25,14 +29,21 @@ const FILES: &str = "madsim::sim::fs";
 /// The highest 16 bits in the id of a task's span. The others hold its process and its incarnation.
 const TASK_MARK: u64 = 0xffff;
 
+/// The id of all spans that are enabled only to evaluate their fields.
+const UNWANTED: u64 = 0xfffe << 48;
+
 thread_local! {
     static SPAWNS_OWN_TASK: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Subscribes on this thread until the guard is dropped. Without a `log`, the current subscriber gets the log lines.
-pub(crate) fn subscribe(log: Option<Dispatch>) -> DefaultGuard {
+pub(crate) fn subscribe(log: Option<Dispatch>, evaluates_all: bool) -> DefaultGuard {
+    if evaluates_all || log.is_some() {
+        // This fails if the program has its own logger for the `log` crate, which then keeps those lines.
+        let _ = LogTracer::init();
+    }
     let log = log.unwrap_or_else(|| dispatcher::get_default(Dispatch::clone));
-    dispatcher::set_default(&Dispatch::new(TaskSpans { log }))
+    dispatcher::set_default(&Dispatch::new(TaskSpans { log, evaluates_all }))
 }
 
 /// Calls `spawn`, whose task needs no span, because it announces its polls itself or belongs to no process.
@@ -45,6 +56,7 @@ pub(crate) fn without_span<T>(spawn: impl FnOnce() -> T) -> T {
 
 struct TaskSpans {
     log: Dispatch,
+    evaluates_all: bool,
 }
 
 fn task_of(span: &Id) -> Option<TaskId> {
@@ -56,9 +68,18 @@ fn task_of(span: &Id) -> Option<TaskId> {
     })
 }
 
+fn is_of_log(span: &Id) -> bool {
+    span.into_u64() < UNWANTED
+}
+
 impl TaskSpans {
+    /// Whether a line is enabled even if the log does not want it. The simulator's own lines have no effects.
+    fn evaluates(&self, metadata: &Metadata<'_>) -> bool {
+        self.evaluates_all && metadata.target() != SPAN_TARGET && !metadata.target().starts_with("madsim::")
+    }
+
     fn forward(&self, span: &Id, call: impl FnOnce(&Dispatch)) {
-        if task_of(span).is_none() {
+        if is_of_log(span) {
             outside_process(|| call(&self.log));
         }
     }
@@ -69,13 +90,16 @@ impl Subscriber for TaskSpans {
         match metadata.target() {
             EXECUTOR | FILES if metadata.is_span() => Interest::sometimes(),
             EXECUTOR => Interest::never(),
-            _ => outside_process(|| self.log.register_callsite(metadata)),
+            _ => {
+                let interest = outside_process(|| self.log.register_callsite(metadata));
+                if self.evaluates(metadata) { Interest::always() } else { interest }
+            }
         }
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
         // The log is registered too, and adds its own level.
-        Some(LevelFilter::INFO)
+        Some(if self.evaluates_all { LevelFilter::TRACE } else { LevelFilter::INFO })
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
@@ -85,7 +109,7 @@ impl Subscriber for TaskSpans {
                 entropy::refuse_madsim_fs();
                 false
             }
-            _ => outside_process(|| self.log.enabled(metadata)),
+            _ => self.evaluates(metadata) || outside_process(|| self.log.enabled(metadata)),
         }
     }
 
@@ -94,26 +118,34 @@ impl Subscriber for TaskSpans {
             Some(TaskId { process, incarnation, .. }) => {
                 Id::from_u64(TASK_MARK << 48 | u64::from(process.number()) << 32 | u64::from(incarnation))
             }
-            None => outside_process(|| self.log.new_span(span)),
+            None => outside_process(|| match self.evaluates(span.metadata()) && !self.log.enabled(span.metadata()) {
+                true => Id::from_u64(UNWANTED),
+                false => self.log.new_span(span),
+            }),
         }
     }
 
     fn enter(&self, span: &Id) {
         match task_of(span) {
             Some(task) => super::enter(task),
-            None => outside_process(|| self.log.enter(span)),
+            None => self.forward(span, |log| log.enter(span)),
         }
     }
 
     fn exit(&self, span: &Id) {
         match task_of(span) {
             Some(_) => super::leave(),
-            None => outside_process(|| self.log.exit(span)),
+            None => self.forward(span, |log| log.exit(span)),
         }
     }
 
     fn event(&self, event: &Event<'_>) {
-        outside_process(|| self.log.event(event));
+        outside_process(|| {
+            if !self.evaluates_all || self.log.enabled(event.normalized_metadata().as_ref().unwrap_or(event.metadata()))
+            {
+                self.log.event(event);
+            }
+        });
     }
 
     fn record(&self, span: &Id, values: &Record<'_>) {
@@ -121,15 +153,17 @@ impl Subscriber for TaskSpans {
     }
 
     fn record_follows_from(&self, span: &Id, follows: &Id) {
-        self.forward(span, |log| log.record_follows_from(span, follows));
+        if is_of_log(follows) {
+            self.forward(span, |log| log.record_follows_from(span, follows));
+        }
     }
 
     fn clone_span(&self, span: &Id) -> Id {
-        if task_of(span).is_some() { span.clone() } else { outside_process(|| self.log.clone_span(span)) }
+        if is_of_log(span) { outside_process(|| self.log.clone_span(span)) } else { span.clone() }
     }
 
     fn try_close(&self, span: Id) -> bool {
-        task_of(&span).is_none() && outside_process(|| self.log.try_close(span))
+        is_of_log(&span) && outside_process(|| self.log.try_close(span))
     }
 
     fn current_span(&self) -> Current {

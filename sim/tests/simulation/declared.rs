@@ -4,6 +4,12 @@
 
 #[path = "declared/clients.rs"]
 mod clients;
+#[path = "declared/failures.rs"]
+mod failures;
+#[path = "declared/obligations.rs"]
+mod obligations;
+#[path = "declared/pace.rs"]
+mod pace;
 #[path = "declared/replicas.rs"]
 mod replicas;
 #[path = "declared/server.rs"]
@@ -21,7 +27,11 @@ use sim::{
 const SECOND: Duration = Duration::from_secs(1);
 
 fn plain() -> Cluster<Fact> {
-    Cluster::new().node("server", serve).defects(defect::TABLE).keys(2).linearizable(
+    with_clients(Cluster::new().node("server", serve))
+}
+
+fn with_clients(cluster: Cluster<Fact>) -> Cluster<Fact> {
+    cluster.defects(defect::TABLE).keys(2).linearizable(
         2,
         |env, _| env,
         |env, key| Box::pin(ask(env, key.to_string())),
@@ -84,10 +94,10 @@ fn disk_errors_are_opt_in_and_steps_can_be_left_out() {
 #[test]
 fn a_property_that_checks_nothing_is_no_pass() {
     let cluster = plain().invariant("idle", || (), |(), _| None);
-    cluster.test_command("run --seeds 1..200", 3, "never reached: check idle");
+    cluster.test_command("run --seeds 1..20", 3, "the invariant `idle`");
     let corpus = tempfile::tempdir().expect("a temporary folder");
     let fuzz = format!("fuzz --seeds 1..200 --corpus {}", corpus.path().display());
-    plain().invariant("idle", || (), |(), _| None).test_command(&fuzz, 3, "never reached: check idle");
+    plain().invariant("idle", || (), |(), _| None).test_command(&fuzz, 3, "the invariant `idle`");
     let cluster = plain().eventually("idle", || (), |(), _| None);
     cluster.test_command("run --seeds 1..3", 3, "idle");
 }
@@ -167,6 +177,8 @@ fn a_mistake_names_its_remedy() {
         (plain().node("server", serve), "already taken"),
         (plain().nodes("a b", 1..=2, serve), "use letters"),
         (plain().nodes("node", 0..=2, serve), "use numbers from 1"),
+        (plain().keys(3), "`keys`"),
+        (plain().ready("nodes", "started"), "server"),
         (plain().releases(["only"]), "name at least two"),
         (plain().role("leader", "elected"), "use one of: started, stored, never"),
         (plain().without(["clocks"]), "use one of: rollback, power-loss"),

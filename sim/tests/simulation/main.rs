@@ -10,6 +10,7 @@ mod env;
 mod host;
 mod outcome;
 mod processes;
+mod production;
 mod raft;
 mod runner;
 mod script;

@@ -1,12 +1,12 @@
 //! The real disk: one directory of the file system. Calls run on tokio's blocking threads.
 //!
-//! Paths that escape from the directory are refused. An append locks its file handle, so that two appends never write
+//! Paths that escape from the directory are refused. An append locks its inode, so that two appends never write
 //! to the same offset.
 
 use std::{
     fs,
     io::{self, ErrorKind},
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::{Component, Path, PathBuf},
     sync::Arc,
 };
@@ -16,9 +16,16 @@ use parking_lot::Mutex;
 
 use crate::{BoxFuture, Disk, File, Open, Stat};
 
+const APPEND_LOCKS: usize = 32;
+
+/// A longer read first asks for the file's length, so that its buffer is no larger than the file.
+const BLIND_READ_BYTES_MAX: usize = 1 << 20;
+
 /// One directory tree.
 pub(super) struct RealDisk {
     root: PathBuf,
+    /// The locks for appends. Each file uses the one that its inode selects.
+    appends: [Arc<Mutex<()>>; APPEND_LOCKS],
 }
 
 struct RealFile {
@@ -36,7 +43,7 @@ impl RealDisk {
         for parent in missing.into_iter().filter_map(Path::parent) {
             fs::File::open(parent)?.sync_all()?;
         }
-        Ok(RealDisk { root: root.to_owned() })
+        Ok(RealDisk { root: root.to_owned(), appends: Default::default() })
     }
 
     fn path(&self, path: &str) -> io::Result<PathBuf> {
@@ -65,7 +72,7 @@ impl Disk for RealDisk {
     fn open<'a>(&'a self, path: &'a str, how: Open) -> BoxFuture<'a, io::Result<Arc<dyn File>>> {
         Box::pin(async move {
             let path = self.path(path)?;
-            let file = blocking(move || {
+            let (file, inode) = blocking(move || {
                 let mut options = fs::OpenOptions::new();
                 options.read(true).write(how != Open::Read);
                 match how {
@@ -74,10 +81,13 @@ impl Disk for RealDisk {
                     Open::CreateNew => options.create_new(true),
                     Open::Truncate => options.create(true).truncate(true),
                 };
-                options.open(path)
+                let file = options.open(path)?;
+                let found = file.metadata()?;
+                if found.is_dir() { Err(ErrorKind::IsADirectory.into()) } else { Ok((file, found.ino())) }
             })
             .await?;
-            Ok(Arc::new(RealFile { file: Arc::new(file), appends: Arc::default() }) as Arc<dyn File>)
+            let appends = Arc::clone(&self.appends[inode as usize % APPEND_LOCKS]);
+            Ok(Arc::new(RealFile { file: Arc::new(file), appends }) as Arc<dyn File>)
         })
     }
 
@@ -150,7 +160,8 @@ impl Disk for RealDisk {
     fn sync_dir<'a>(&'a self, path: &'a str) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             let path = self.path(path)?;
-            blocking(move || fs::File::open(path)?.sync_all()).await
+            // With the dot, a file gives an error.
+            blocking(move || fs::File::open(path.join("."))?.sync_all()).await
         })
     }
 }
@@ -168,6 +179,10 @@ impl RealFile {
 impl File for RealFile {
     fn read_at(&self, offset: u64, len: usize) -> BoxFuture<'_, io::Result<Bytes>> {
         Box::pin(self.with(move |file| {
+            let mut len = len;
+            if len > BLIND_READ_BYTES_MAX {
+                len = len.min(file.metadata()?.len().saturating_sub(offset) as usize);
+            }
             let mut buffer = vec![0; len];
             let mut filled = 0;
             while filled < len {

@@ -1,47 +1,51 @@
 //! The real network: length-delimited frames over TCP.
 //!
-//! Each connection has a send queue, and a task that writes out several frames per flush. TCP loses nothing while a
-//! connection is open, so a lossy connection differs in only one way: it drops frames when its queue is full.
+//! `send` passes a frame to the kernel at once, so that the process may exit right after it. Frames that do not fit wait
+//! in a queue, which a task writes out. TCP loses nothing while a connection is open, so a lossy connection differs in
+//! only one way: it drops frames when its queue is full.
 //!
 //! If a connection is closed with unread data, the kernel resets it, and the other side can lose the last frames. So a
 //! task reads and discards whatever arrives after the receiver is dropped.
 
 use std::{
-    io::{self, ErrorKind},
+    collections::VecDeque,
+    io::{self, ErrorKind, IoSlice},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use futures::{
     StreamExt,
     future::{Either, select},
 };
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, BufWriter},
+    io::{AsyncReadExt, Interest},
     net::{
         TcpListener, TcpStream,
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
-    sync::{Notify, mpsc},
+    sync::Notify,
 };
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
-use crate::{BoxFuture, Connection, Delivery, FrameReceiver, FrameSender, Listener, Net, SILENCE_MAX};
+use crate::{
+    BoxFuture, Connection, Delivery, FRAME_BYTES_MAX, FrameReceiver, FrameSender, Listener, Net, SILENCE_MAX,
+    check_frame,
+};
 
-/// The largest frame.
-pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// `ready` waits while more bytes than this are queued.
 const QUEUED_BYTES_HIGH: usize = 4 << 20;
 /// A lossy connection drops frames while more bytes than this are queued.
 const LOSSY_BYTES_MAX: usize = 64 << 20;
-/// The most frames that are written with one flush.
-const BATCH_MAX: usize = 64;
+/// The most headers and frames that are written with one call.
+const BATCH_MAX: usize = 128;
 /// How long a closed connection waits until the other side closes it, too.
 const LINGER: Duration = Duration::from_secs(1);
 /// A closed connection discards at most this many bytes. They are more than a TCP window, so the
@@ -53,14 +57,24 @@ pub(super) struct RealNet;
 struct RealListener(TcpListener);
 
 struct RealSender {
-    frames: mpsc::UnboundedSender<Bytes>,
+    socket: Arc<OwnedWriteHalf>,
     queue: Arc<Queue>,
     delivery: Delivery,
 }
 
+/// The headers and frames that the kernel has not taken yet.
+#[derive(Default)]
+struct Unsent {
+    parts: VecDeque<Bytes>,
+    bytes: usize,
+}
+
 #[derive(Default)]
 struct Queue {
-    bytes: AtomicUsize,
+    unsent: Mutex<Unsent>,
+    has_no_sender: AtomicBool,
+    /// Notified when a frame has to wait, and when the sender is dropped.
+    work: Notify,
     is_broken: AtomicBool,
     /// Notified when the queue gets shorter and when the connection breaks.
     shorter: Notify,
@@ -105,12 +119,12 @@ fn connection(stream: TcpStream, delivery: Delivery) -> io::Result<Connection> {
     end_when_silent(&stream)?;
     let (read, write) = stream.into_split();
     let queue = Arc::new(Queue::default());
-    let (frames, waiting) = mpsc::unbounded_channel();
-    tokio::spawn(send(write, waiting, Arc::clone(&queue)));
+    let socket = Arc::new(write);
+    tokio::spawn(send(Arc::clone(&socket), Arc::clone(&queue)));
     let codec = LengthDelimitedCodec::builder().max_frame_length(FRAME_BYTES_MAX).new_codec();
     let received = Some(FramedRead::new(read, codec));
     let receiver = RealReceiver { frames: received, end: ErrorKind::UnexpectedEof, queue: Arc::clone(&queue) };
-    let sender = RealSender { frames, queue, delivery };
+    let sender = RealSender { socket, queue, delivery };
     Ok(Connection { sender: Box::new(sender), receiver: Box::new(receiver) })
 }
 
@@ -135,33 +149,41 @@ fn end_when_silent(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(SILENCE_MAX))
 }
 
-/// Writes the queued frames until the sender is dropped or the connection breaks.
-async fn send(write: OwnedWriteHalf, mut waiting: mpsc::UnboundedReceiver<Bytes>, queue: Arc<Queue>) {
-    let mut write = BufWriter::new(write);
-    let mut batch = Vec::new();
-    while waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
-        let bytes: usize = batch.iter().map(Bytes::len).sum();
-        let written = async {
-            for frame in batch.drain(..) {
-                write
-                    .write_u32(u32::try_from(frame.len()).expect("`send` refuses frames above FRAME_BYTES_MAX"))
-                    .await?;
-                write.write_all(&frame).await?;
+/// Writes the queued frames until the sender is dropped or the connection breaks. Dropping the socket's last reference
+/// then tells the other side that no more frames follow.
+async fn send(socket: Arc<OwnedWriteHalf>, queue: Arc<Queue>) {
+    let stream: &TcpStream = (*socket).as_ref();
+    loop {
+        let has_no_sender = queue.has_no_sender.load(Ordering::Acquire);
+        if queue.unsent.lock().parts.is_empty() {
+            if has_no_sender {
+                break;
             }
-            write.flush().await
-        };
-        let result: io::Result<()> = written.await;
-        queue.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        if result.is_err() {
+            queue.work.notified().await;
+        } else if stream.async_io(Interest::WRITABLE, || queue.unsent.lock().write_to(stream)).await.is_ok() {
+            queue.shorter.notify_waiters();
+        } else {
             queue.mark_broken();
-            queue.written.notify_one();
-            return;
+            break;
         }
-        queue.shorter.notify_waiters();
     }
-    // Tells the other side that no more frames follow. It is no error if the other side is gone.
-    let _ = write.shutdown().await;
     queue.written.notify_one();
+}
+
+impl Unsent {
+    /// Makes one call that does not block, and removes the bytes that it wrote.
+    fn write_to(&mut self, stream: &TcpStream) -> io::Result<()> {
+        let slices: Vec<_> = self.parts.iter().take(BATCH_MAX).map(|part| IoSlice::new(part)).collect();
+        let mut written = SockRef::from(stream).send_vectored(&slices)?;
+        self.bytes -= written;
+        while let Some(part) = self.parts.pop_front_if(|part| part.len() <= written) {
+            written -= part.len();
+        }
+        if let Some(part) = self.parts.front_mut() {
+            part.advance(written);
+        }
+        Ok(())
+    }
 }
 
 /// Discards what arrives until the other side closes the connection, or this side has closed it and
@@ -194,19 +216,24 @@ impl Queue {
 impl FrameSender for RealSender {
     fn send(&self, frame: Bytes) -> io::Result<()> {
         self.queue.check()?;
-        if frame.len() > FRAME_BYTES_MAX {
-            let detail = format!("the frame has {} bytes; the limit is {FRAME_BYTES_MAX}", frame.len());
-            return Err(io::Error::new(ErrorKind::InvalidInput, detail));
-        }
-        if self.delivery == Delivery::Lossy && self.queued_bytes() > LOSSY_BYTES_MAX {
+        check_frame(&frame)?;
+        let mut unsent = self.queue.unsent.lock();
+        if self.delivery == Delivery::Lossy && unsent.bytes > LOSSY_BYTES_MAX {
             return Ok(());
         }
-        self.queue.bytes.fetch_add(frame.len(), Ordering::Relaxed);
-        self.frames.send(frame).map_err(|_| ErrorKind::ConnectionReset.into())
+        let is_first = unsent.parts.is_empty();
+        let header = Bytes::copy_from_slice(&(frame.len() as u32).to_be_bytes());
+        unsent.bytes += header.len() + frame.len();
+        unsent.parts.extend([header, frame]);
+        // After an error, the task tries again, and marks the connection as broken.
+        if is_first && (unsent.write_to((*self.socket).as_ref()).is_err() || !unsent.parts.is_empty()) {
+            self.queue.work.notify_one();
+        }
+        Ok(())
     }
 
     fn queued_bytes(&self) -> usize {
-        self.queue.bytes.load(Ordering::Relaxed)
+        self.queue.unsent.lock().bytes
     }
 
     fn ready(&self) -> BoxFuture<'_, io::Result<()>> {
@@ -222,6 +249,13 @@ impl FrameSender for RealSender {
                 shorter.await;
             }
         })
+    }
+}
+
+impl Drop for RealSender {
+    fn drop(&mut self) {
+        self.queue.has_no_sender.store(true, Ordering::Release);
+        self.queue.work.notify_one();
     }
 }
 

@@ -12,13 +12,14 @@ use std::{
 use super::{AnyPlan, AnySystem, PlanningResult};
 use crate::{
     error::Refused,
-    evidence::{Evidence, Term},
+    evidence::{Evidence, Row, Term},
     outcome::{Outcome, cause::GuiltyStep},
     plan::{Needs, RecordedFailure},
     registry::Entry,
     run::{Coverage, LeftOut, RunOptions},
     scenario::GenerateOptions,
     system::PlansFor,
+    text::counted,
     verdict::Verdict,
 };
 
@@ -109,8 +110,13 @@ pub trait Backend: Sync {
 
     /// Returns summary lines that say what a set of runs checked and did not check. `coverage` and `evidence` are
     /// totals over those runs.
-    fn summary(&self, _setup: &AnyPlan, _coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
-        evidence.unreachable_steps().map(|term| format!("not checked: {}", term.plain_words())).collect()
+    fn summary(&self, setup: &AnyPlan, _coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
+        let line = |(row, runs): (&Row, u64)| match row {
+            Row::Gap(gap) => Some(format!("not checked: {}", setup.system.describe_term(gap))),
+            Row::Notice(notice) => Some(format!("{} ({})", setup.system.describe_term(notice), counted(runs, "run"))),
+            _ => None,
+        };
+        evidence.rows().filter_map(line).collect()
     }
 
     /// Returns the names of the host files that a failing run used. The saved plan records their hashes, so that

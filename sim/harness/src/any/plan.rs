@@ -12,8 +12,8 @@ use crate::{
     migrate::kernel,
     outcome::Outcome,
     plan::{
-        Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, file_times::FileTimes, files::UsedFiles,
-        measured::MeasuredTest, required::required_steps, written::WrittenBytes,
+        Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, SYSTEM_NAME_KEY, file_times::FileTimes,
+        files::UsedFiles, measured::MeasuredTest, required::required_steps, written::WrittenBytes,
     },
     system::{KnownEntry, Planner, Setup as _, System},
     verdict::Verdict,
@@ -246,7 +246,10 @@ impl AnyPlan {
 
     fn hashed_text(&self) -> String {
         // To remove a defect from a plan is to fix its bug, which is what the test is for.
-        Self { recorded: None, defects: Vec::new(), test_defects: Vec::new(), ..self.clone() }.to_string()
+        let text = Self { recorded: None, defects: Vec::new(), test_defects: Vec::new(), ..self.clone() }.to_string();
+        // Neither does a new name of the test affect the rate.
+        let name_start = format!("{SYSTEM_NAME_KEY} = ");
+        text.split_inclusive('\n').filter(|line| !(self.system.is_declared && line.starts_with(&name_start))).collect()
     }
 
     /// Returns the outcome that was saved with the plan. If there is none, returns a pass with an empty checker name

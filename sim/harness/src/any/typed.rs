@@ -73,8 +73,15 @@ pub(crate) trait TypedOperations: Sync {
     fn generate(&self, system: &'static AnySystem, request: PlanRequest<'_>, options: &GenerateOptions) -> AnyPlan;
     /// Returns the plan of the recording run. Panics unless the system [aims its faults](System::aiming).
     fn recording_plan(&self, system: &'static AnySystem) -> AnyPlan;
-    /// Generates a random plan whose faults are aimed with `recording`. Panics unless the system aims its faults.
-    fn aim(&self, system: &'static AnySystem, seed: u64, options: &GenerateOptions, recording: &Recording) -> AnyPlan;
+    /// Generates the plan for a scenario and a seed with the help of `recording`. Panics unless the system aims faults.
+    fn aim(
+        &self,
+        system: &'static AnySystem,
+        scenario: &str,
+        seed: u64,
+        options: &GenerateOptions,
+        recording: &Recording,
+    ) -> AnyPlan;
     /// Returns a copy of `setup` that runs the programs in the `--path` and `--upgrade-path` directories.
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
     /// Returns the variants of `plan` that differ in one choice. A choice is a list of values in the system file
@@ -279,11 +286,16 @@ impl<S: System> TypedOperations for PhantomData<S> {
         AnyPlan::new(system, (S::aiming().expect("the system aims its faults").recording_plan)())
     }
 
-    fn aim(&self, system: &'static AnySystem, seed: u64, options: &GenerateOptions, recording: &Recording) -> AnyPlan {
-        AnyPlan::new(
-            system,
-            (S::aiming().expect("the system aims its faults").generate)(seed, options, Some(recording)),
-        )
+    fn aim(
+        &self,
+        system: &'static AnySystem,
+        scenario: &str,
+        seed: u64,
+        options: &GenerateOptions,
+        recording: &Recording,
+    ) -> AnyPlan {
+        let generate = S::aiming().expect("the system aims its faults").generate;
+        AnyPlan::new(system, generate(scenario, seed, options, recording))
     }
 
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)> {

@@ -20,7 +20,7 @@ struct Recorded {
     has_failed: bool,
 }
 
-/// Returns the planner for a system, if it aims its faults. The first random plan waits for the recording run.
+/// Returns the planner for a system, if it aims its faults. The first plan waits for the recording run.
 pub(crate) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
     if !system.is_declared {
         return None;
@@ -28,14 +28,10 @@ pub(crate) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
     let fault_free = system.typed.recording_plan(system);
     let recorded = OnceLock::new();
     Some(Arc::new(move |scenario, seed, options| {
-        if scenario != system.swarm() {
-            return Ok(system.typed.generate(system, (scenario, None, seed), options));
-        }
+        let is_fault_free = scenario == system.swarm() && seed % FAULT_FREE_EVERY == fault_free.seed;
         match recorded.get_or_init(|| record(&fault_free)) {
-            Ok(Recorded { has_failed: true, .. }) if seed % FAULT_FREE_EVERY == fault_free.seed => {
-                Ok(AnyPlan { seed, ..fault_free.clone() })
-            }
-            Ok(Recorded { recording, .. }) => Ok(system.typed.aim(system, seed, options, recording)),
+            Ok(Recorded { has_failed: true, .. }) if is_fault_free => Ok(AnyPlan { seed, ..fault_free.clone() }),
+            Ok(Recorded { recording, .. }) => Ok(system.typed.aim(system, scenario, seed, options, recording)),
             Err(why) => {
                 let recording = AnyPlan { is_recording: true, ..fault_free.clone() };
                 Err(Box::new(AnyUnplanned { recording, why: why.clone() }))
@@ -53,6 +49,7 @@ fn record(plan: &AnyPlan) -> Result<Recorded, String> {
     if class == Class::Harness {
         return Err(result.verdict.detail);
     }
-    let recording = *result.targets.ok_or("`System::run` did not pass on its options")?;
+    // A run that ends with an `exit` or an abort leaves nothing but its verdict.
+    let recording = *result.targets.unwrap_or_default();
     Ok(Recorded { recording, has_failed: class.is_violation() || class == Class::Inconclusive })
 }

@@ -107,7 +107,7 @@ impl<'a> Assessor<'a> {
         Self { gaps, ..self }
     }
 
-    /// Says whether the runs are random plans for a system file, without a focus. A saved plan need not reach
+    /// Says whether the runs are random plans for a system file or a `Cluster`, without a focus. A saved plan need not reach
     /// everything that the file names.
     pub fn with_search(self, is_search: bool) -> Self {
         Self { is_search, ..self }
@@ -180,8 +180,6 @@ impl<'a> Assessor<'a> {
         {
             reasons
                 .extend(gaps.iter().filter(|gap| gap.is_unexpected()).cloned().map(InconclusiveReason::NeverReached));
-            let idle_checkers = gaps::idle_checkers(self.system, self.campaign_totals);
-            reasons.extend(idle_checkers.into_iter().map(InconclusiveReason::NeverReached));
         }
         if self.gaps.is_some() {
             reasons.extend(self.missed_properties().into_iter().map(InconclusiveReason::NeverHeld));
@@ -333,7 +331,7 @@ impl InconclusiveReason {
             }
             Self::NothingChecked => "no checker had anything to check",
             Self::ImpossibleObligation(_) => "correct the system file",
-            Self::NeverMet(_) => "the system file names it; correct or remove it, or run more seeds",
+            Self::NeverMet(_) => "the system declares it; correct or remove it, or run more seeds",
             Self::Unstated { question, .. } => question,
             Self::NeverReached(_) => "no run of this campaign reached it, and no reason is known",
             Self::NeverHeld(_) => "no run of this campaign reached it, so the workload or the assertion is wrong",

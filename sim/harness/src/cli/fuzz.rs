@@ -458,7 +458,7 @@ impl Campaign {
         let assessment = exit_status::Assessor::new(system, totals)
             .with_campaign_totals(campaign_totals)
             .with_gaps(is_whole_search.then_some(&gaps))
-            .with_search(expects_full_coverage && system.needs_system_file)
+            .with_search(expects_full_coverage && system.has_obligations())
             .with_other_failures(overview.open_violations() + rarer_facts.len() as u64)
             .with_changed_files(self.corpus.changed_files(&self.header, &|name| self.source.locate_file(name))?)
             .assess();

@@ -237,8 +237,8 @@ fn summarize(jobs: &Jobs<'_>, first: u64, results: Results) -> Summary {
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
     let pool = jobs.args.pool.pool(setup.system);
     let is_search =
-        matches!(jobs.kind, RunKind::System) && setup.system.needs_system_file && jobs.tested.focus().is_empty();
-    let results = Results { has_disabled_checks: !jobs.args.without_check.is_empty(), is_search, ..results };
+        matches!(jobs.kind, RunKind::System) && setup.system.has_obligations() && jobs.tested.focus().is_empty();
+    let results = Results { is_search, ..results };
     Summary::new(&setup, results, jobs.kind, &pool, &jobs.args.out)
 }
 

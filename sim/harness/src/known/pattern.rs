@@ -5,7 +5,7 @@
 
 use events::wildcard;
 
-use crate::{cases, text::inline};
+use crate::{cases, text::inline, verdict::PLACE_CLAUSE_START};
 
 /// A pattern that ends with one of these characters is a deliberate prefix of a test case's name.
 const PREFIX_ENDS: [char; 7] = ['_', '-', '/', ':', '.', '[', ' '];
@@ -36,7 +36,7 @@ pub enum Pattern {
     /// nested under that name: the parameters and subtests of a test, or the tests in a file or class. `*` stands for
     /// any text.
     TestCase(String),
-    /// Matches only this fingerprint, with or without a final clause that quotes a message.
+    /// Matches only this fingerprint, with or without a final clause that quotes a message or names a place.
     Exact(String),
 }
 
@@ -53,7 +53,9 @@ impl Pattern {
             Self::Exact(expected) => {
                 let (expected, escaped) = (split_unrelated_cases(expected).0, inline(fingerprint));
                 let rest = fingerprint.strip_prefix(expected).or_else(|| escaped.strip_prefix(expected));
-                return rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(MESSAGE_CLAUSE_START));
+                let is_clause =
+                    |rest: &str| [MESSAGE_CLAUSE_START, PLACE_CLAUSE_START].iter().any(|it| rest.starts_with(it));
+                return rest.is_some_and(|rest| rest.is_empty() || is_clause(rest));
             }
             Self::Substring(pattern) | Self::TestCase(pattern) => split_unrelated_cases(pattern).0,
         };

@@ -10,7 +10,7 @@ use super::{
     FORMAT, Plan, SYSTEM_NAME_KEY,
     action::Action as _,
     error::{PlanError, Problem},
-    field::{Context, Fields, Spot},
+    field::{Context, Fields, Spot, quoted},
     knobs::Knobs,
     recorded::Recorded,
     spaces,
@@ -151,7 +151,7 @@ fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>)
 
     let system_has_name = !S::NAME.is_empty();
     let mut allowed_keys: Vec<&str> = COMMON_KEYS.iter().chain(S::Setup::KEYS).copied().collect();
-    if system_has_name {
+    if system_has_name || S::test_name().is_some() {
         allowed_keys.push(SYSTEM_NAME_KEY);
     }
 
@@ -167,6 +167,13 @@ fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>)
 
     if system_has_name && let Some(name) = fields.spot(SYSTEM_NAME_KEY) {
         name.word("system", &[S::NAME])?;
+    }
+    if let (Some(own), Some(name)) = (S::test_name(), fields.spot(SYSTEM_NAME_KEY))
+        && name.text("the name of a test")? != own
+    {
+        let line = format!("{SYSTEM_NAME_KEY} = {}", quoted(own));
+        let remedy = format!("run it with that test, or, after a rename, change this line to `{line}`");
+        return Err(name.wrong_value(format!("the plan belongs to another test; {remedy}")));
     }
     fields.only(&allowed_keys)?;
     S::Setup::read(&fields)

@@ -14,8 +14,8 @@ use crate::system::{Setup, System};
 impl<S: System> fmt::Display for Plan<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = format!("reenact = {FORMAT}\n");
-        if !S::NAME.is_empty() {
-            write_key(&mut out, SYSTEM_NAME_KEY, |out| quote(S::NAME, out));
+        if let Some(name) = S::test_name().or((!S::NAME.is_empty()).then_some(S::NAME)) {
+            write_key(&mut out, SYSTEM_NAME_KEY, |out| quote(name, out));
         }
         write_key(&mut out, "scenario", |out| quote(&self.scenario, out));
         if let Some(history) = &self.history {

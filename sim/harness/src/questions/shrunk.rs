@@ -49,7 +49,10 @@ impl ShrunkPlan {
         let plan = self.plan_as_saved();
         let measurement = measure::measure(pool, &plan, &self.result, unshrunk, measure::MEASURED_SEEDS_MAX)?;
         let line = measure::summary_line(measurement.as_ref());
-        self.test = measurement.map(|measurement| measurement.test);
+        if let Some(measurement) = measurement {
+            self.test = Some(measurement.test);
+            self.result.evidence = measurement.evidence;
+        }
         Ok(line)
     }
 

@@ -5,6 +5,7 @@
 //! keeps only what may be the cause of a failure, such as steps and the starts and exits of processes.
 
 use std::{
+    cmp::Ordering,
     collections::{BTreeSet, VecDeque},
     sync::Arc,
 };
@@ -148,6 +149,18 @@ impl<S: System> Timeline<S> {
         };
         if is_shown {
             self.push(event.time_ns, Entry::Event(event.clone()));
+        }
+    }
+
+    /// Adds an earlier event at the end of the run, unless the timeline has it.
+    pub(super) fn insert(&mut self, event: &Event<S>) {
+        let compare = |(time_ns, entry): &(u64, Entry<S>)| match entry {
+            Entry::Event(other) => other.seq.cmp(&event.seq),
+            Entry::Step(..) | Entry::Gap => time_ns.cmp(&event.time_ns).then(Ordering::Less),
+        };
+        if self.older.iter().chain(&self.recent).all(|entry| compare(entry).is_ne()) {
+            let position = self.recent.iter().position(|entry| compare(entry).is_gt()).unwrap_or(self.recent.len());
+            self.recent.insert(position, (event.time_ns, Entry::Event(event.clone())));
         }
     }
 

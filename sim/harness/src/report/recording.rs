@@ -44,6 +44,8 @@ pub struct Recording<S: System> {
     pub(super) began_ns: u64,
     /// The plan indices of the steps that had no effect, or that only wait or count. They cannot explain a failure.
     pub(crate) idle_steps: BTreeSet<usize>,
+    /// The sequence numbers of further facts to highlight.
+    pub(crate) rare_facts: BTreeSet<u64>,
     /// The trace step and time of the latest entry.
     latest: Stamp,
 }
@@ -143,6 +145,7 @@ impl<S: System> Recording<S> {
             active_faults: BTreeMap::new(),
             began_ns: 0,
             idle_steps: BTreeSet::new(),
+            rare_facts: BTreeSet::new(),
             latest: Stamp::default(),
         }
     }

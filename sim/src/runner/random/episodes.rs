@@ -71,7 +71,7 @@ struct Anchor {
 impl<'a> Schedule<'a> {
     /// `episodes` is their number in the plan. Many long faults would leave the system no time to work.
     fn add_fault(&mut self, fault: &faults::Kind, episodes: u64) {
-        let longest = Nanos((2 * self.horizon.0 * 3 / (episodes + 2)).min(Nanos::secs(30).0));
+        let longest = Nanos((2 * self.horizon.0 * 3 / (episodes + 2)).min(self.menu.paced(Nanos::secs(30)).0));
         let shortest = if self.stream.ratio(1, 3) { Nanos::millis(1) } else { Nanos(longest.0 / 16) };
         let lasting = time(&mut self.stream, shortest, longest);
         let (mut when, victim) = self.draw_start();
@@ -221,10 +221,11 @@ impl<'a> Schedule<'a> {
         for (number, at) in times.into_iter().enumerate() {
             let release = Release::new(if number % 2 == 1 && self.menu.has_rollbacks { old } else { new });
             let every = time(&mut self.stream, Nanos::millis(1), Nanos(self.horizon.0 / 4));
-            let every = Some(every).filter(|_| self.stream.ratio(3, 4));
+            let every = Some(every).filter(|_| self.stream.ratio(3, 4) || self.menu.limits_outages);
             let nodes = Some(self.stream.range(1..=self.menu.nodes.len() as u64)).filter(|_| self.stream.ratio(1, 3));
             let victim = self.menu.nodes[0].clone();
-            let steps = vec![(Nanos::ZERO, Action::Upgrade { release, every, nodes })];
+            // Steps that follow this note overlap with the upgrade.
+            let steps = vec![(Nanos::ZERO, Action::Note {}), (Nanos::ZERO, Action::Upgrade { release, every, nodes })];
             self.add(When::At(at), victim, every.unwrap_or_default(), steps);
         }
     }

@@ -9,7 +9,7 @@ use harness::{
 };
 
 use super::{Failpoints, Target, declared_targets, faults, targets};
-use crate::runner::progress::RECOVERY_LIMIT;
+use crate::runner::Times;
 
 /// The names and the faults that a system offers. It has no type parameter, so the generator is compiled only once.
 pub(crate) struct Menu {
@@ -24,6 +24,10 @@ pub(crate) struct Menu {
     pub(crate) active_for: Option<Nanos>,
     /// The limit for progress after the faults, if the system must make any.
     pub(crate) recovers_within: Option<Nanos>,
+    /// The factor for the times of a plan.
+    pub(super) pace: u64,
+    /// Whether only some nodes may be out at once, so that faults must wait for the start, and upgrades must roll.
+    pub(crate) limits_outages: bool,
     pub(crate) roles: Vec<&'static str>,
     pub(crate) messages: Vec<&'static str>,
     pub(crate) operations: Vec<&'static str>,
@@ -52,6 +56,8 @@ impl Menu {
             tasks: Vec::new(),
             active_for: None,
             recovers_within: None,
+            pace: 1,
+            limits_outages: false,
             roles: Vec::new(),
             messages: Vec::new(),
             operations: Vec::new(),
@@ -69,9 +75,15 @@ impl Menu {
         self.tasks = recording.tasks.iter().filter(|name| !name.is_empty()).cloned().collect();
         self.kinds.retain(|kind| !recording.useless_steps.iter().any(|useless| useless == kind));
         self.active_for = recording.targets.iter().map(|target| Nanos(target.last_ns)).max();
+        self.pace = Times::pace(Nanos(recording.start_up_ns));
         if recording.makes_progress {
-            self.recovers_within.get_or_insert(RECOVERY_LIMIT);
+            self.recovers_within.get_or_insert(Times::new(self.pace, None).patience);
         }
+    }
+
+    /// Multiplies a time by the pace.
+    pub(super) fn paced(&self, time: Nanos) -> Nanos {
+        Nanos(time.0 * self.pace)
     }
 
     pub(super) fn has(&self, kind: &str) -> bool {

@@ -1,4 +1,5 @@
-//! The opening of a plan in which a group loses its majority, and an operation recovers it from the survivors.
+//! The steps that come before all others in a random plan. They wait for the system's start, or a group loses its
+//! majority, and an operation recovers it from the survivors.
 //!
 //! A forced recovery loses the writes that no survivor has seen. So the loss comes before all other faults, and the
 //! clients pause first. The rest of the plan then tests the recovered system.
@@ -23,6 +24,11 @@ pub(super) struct Opening {
 }
 
 impl Opening {
+    /// Returns the opening that waits until the system has started.
+    pub(super) fn start() -> Self {
+        Self { steps: vec![Step { when: When::At(Nanos::ZERO), action: Action::Settle {} }], lasting: Nanos::ZERO }
+    }
+
     /// Draws the opening of some plans, and removes its lost nodes from `menu`. The other plans get an empty one.
     pub(super) fn draw(menu: &mut Menu, stream: &mut Stream) -> Self {
         let Some((operation, groups)) = menu.recovery.as_ref().filter(|_| menu.has("lose") && stream.ratio(1, 6))
@@ -33,19 +39,19 @@ impl Opening {
         stream.shuffle(&mut lost);
         let survivors = lost.split_off(stream.range(lost.len().div_ceil(2) as u64..=lost.len() as u64 - 1) as usize);
 
-        let busy = time(stream, Nanos::millis(500), Nanos::secs(4));
+        let (busy, catch_up) = (menu.paced(time(stream, Nanos::millis(500), Nanos::secs(4))), menu.paced(CATCH_UP));
         let can_pause = menu.has("pause-clients") && !menu.clients.is_empty();
-        let lasting = Some(Nanos(CATCH_UP.0 + Nanos::millis(100).0));
+        let lasting = Some(Nanos(catch_up.0 + Nanos::millis(100).0));
         let first = if can_pause { Action::PauseClients { lasting } } else { Action::Note {} };
         let mut steps = vec![Step { when: When::At(busy), action: first }];
         let recover = Action::Admin { operation, node: Node::new(&survivors[0]), argument: stream.below(ARGUMENTS) };
         for action in lost.iter().map(|node| Action::Lose { node: Node::new(node) }).chain([recover]) {
-            let wait = if steps.len() == 1 { CATCH_UP } else { Nanos::ZERO };
+            let wait = if steps.len() == 1 { catch_up } else { Nanos::ZERO };
             steps.push(Step { when: When::After { step: steps.len() as u64, wait }, action });
         }
         menu.nodes.retain(|node| !lost.contains(node));
         menu.losing_groups.clear();
-        Self { steps, lasting: Nanos(busy.0 + CATCH_UP.0) }
+        Self { steps, lasting: Nanos(busy.0 + catch_up.0) }
     }
 
     pub(super) fn is_empty(&self) -> bool {

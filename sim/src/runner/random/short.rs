@@ -81,7 +81,7 @@ pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Optio
         shapes::Turn::Lag(number) => (shapes::lag, number),
     };
 
-    let pace = time(&mut stream, Nanos::millis(200), Nanos::secs(3));
+    let pace = menu.paced(time(&mut stream, Nanos::millis(200), Nanos::secs(3)));
     let start = pace.max(start_up_time(menu));
     let steps = vec![Step { when: When::At(start), action: Action::Note {} }];
     let (laggard, upgraded) = (String::new(), Vec::new());
@@ -121,7 +121,7 @@ pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Optio
 /// Returns the time after which the system is probably ready, because it has reported each of its early facts.
 fn start_up_time(menu: &Menu) -> Nanos {
     let first_ns = |target: &Target| target.sightings.iter().map(|seen| seen.times_ns[0]).min();
-    let early = menu.targets.iter().filter_map(first_ns).filter(|ns| *ns <= START_UP_MAX.0);
+    let early = menu.targets.iter().filter_map(first_ns).filter(|ns| *ns <= menu.paced(START_UP_MAX).0);
     Nanos(rounded(early.max().unwrap_or(0) * 3 / 2))
 }
 

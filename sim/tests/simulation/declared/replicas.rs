@@ -2,7 +2,7 @@
 
 use std::io;
 
-use env::{Delivery, Env};
+use env::{Delivery, Env, event::Facts};
 use harness::plan::Action as _;
 use sim::{
     cluster::{Call, Cluster, Me, Tolerate, check},
@@ -23,8 +23,8 @@ fn with_any_fact() -> Cluster<Fact> {
 }
 
 /// Removes all steps but one from random plans.
-fn only(cluster: Cluster<Fact>, kept: &str) -> Cluster<Fact> {
-    cluster.without(Action::KINDS.iter().map(|kind| kind.name).filter(|kind| ![kept, "note"].contains(kind)))
+pub(super) fn only<F: Facts>(cluster: Cluster<F>, kept: &str) -> Cluster<F> {
+    cluster.without(Action::KINDS.iter().map(|kind| kind.name).filter(|kind| ![kept, "note", "settle"].contains(kind)))
 }
 
 /// The first node sends each kind of message on connections of its own, and wrongly relies on their order.

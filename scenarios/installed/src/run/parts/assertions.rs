@@ -14,7 +14,13 @@ use std::{
     os::unix::fs::PermissionsExt as _,
 };
 
-use harness::{event::Text, evidence::Row, plan::Nanos, properties::Property, run::Failure};
+use harness::{
+    event::Text,
+    evidence::Row,
+    plan::Nanos,
+    properties::{Property, SdkAssertion},
+    run::Failure,
+};
 use machine::cluster::NOTES;
 use serde::Deserialize;
 use serde_json::Value;
@@ -61,35 +67,6 @@ pub struct Assertions {
     is_set_up: bool,
     /// The total size of the SDK messages so far. It counts against the `log-space` limit.
     received_bytes: usize,
-}
-
-/// The body of an `antithesis_assert` message. The SDKs define the field names.
-#[derive(Deserialize)]
-struct Assertion {
-    message: Option<String>,
-    /// Identifies the assertion if it has no `message`.
-    id: Option<String>,
-    /// `always`, `sometimes` or `reachability`.
-    assert_type: String,
-    /// Whether the program reached the assertion. If not, the message only declares that it exists.
-    #[serde(default = "yes")]
-    hit: bool,
-    /// Whether some run must reach the assertion.
-    #[serde(default = "yes")]
-    must_hit: bool,
-    /// The value of the asserted expression.
-    condition: Option<bool>,
-    /// The source file, line and function of the assertion.
-    #[serde(default)]
-    location: Value,
-    /// Any JSON that the program attached to help with debugging.
-    #[serde(default)]
-    details: Value,
-}
-
-/// Returns `true`, as serde's default for the flags that an assertion message omits.
-fn yes() -> bool {
-    true
 }
 
 /// Creates the files that the Antithesis SDKs use: the output file, the executable that suspends faults, and the native
@@ -151,7 +128,7 @@ impl Assertions {
             for (key, value) in message {
                 match &key[..] {
                     "antithesis_assert" => {
-                        let assertion = Assertion::deserialize(value)
+                        let assertion = SdkAssertion::deserialize(value)
                             .map_err(|error| malformed_message(core, host, line, &error))?;
                         self.handle_assertion(core, host, assertion, line)?;
                     }
@@ -179,22 +156,13 @@ impl Assertions {
         &mut self,
         core: &mut Core<'_>,
         host: usize,
-        assertion: Assertion,
+        assertion: SdkAssertion,
         line: &str,
     ) -> Result<(), Stop> {
-        let Assertion { message, id, assert_type, hit, must_hit, condition, location, details } = assertion;
-        // A mere declaration needs no condition.
-        let condition = if hit { condition } else { condition.or(Some(false)) };
-        // Reaching a `reachable` assertion satisfies it, and reaching an `unreachable` one violates it.
-        let (kind, holds) = match (&assert_type[..], must_hit, condition) {
-            ("reachability", true, _) => ("reachable", true),
-            ("reachability", false, _) => ("unreachable", false),
-            ("always", true, Some(holds)) => ("always", holds),
-            ("always", false, Some(holds)) => ("always-or-unreachable", holds),
-            ("sometimes", _, Some(holds)) => ("sometimes", holds),
-            _ => return Err(malformed_message(core, host, line, &"it needs a known `assert_type`, and a `condition`")),
+        let Some((kind, holds)) = assertion.result() else {
+            return Err(malformed_message(core, host, line, &"it needs a known `assert_type`, and a `condition`"));
         };
-        let message: String = display_line(&message.or(id).unwrap_or_default()).replace(char::is_control, " ");
+        let message: String = display_line(assertion.name()).replace(char::is_control, " ");
 
         if self.properties.len() >= PROPERTIES_MAX {
             let problem = format!(
@@ -202,11 +170,8 @@ impl Assertions {
             );
             return fail("messages", problem);
         }
-        let property = self.property(kind, &message, must_hit);
-        // A false `sometimes` assertion is not a failure, because it only has to hold once.
-        if !hit || kind == "sometimes" && !holds {
-            return Ok(());
-        }
+        let property = self.property(kind, &message, assertion.must_hit);
+        let Some(holds) = holds else { return Ok(()) };
 
         let message = Text::from(message);
         let kind = Text::from(kind);
@@ -218,8 +183,8 @@ impl Assertions {
             Fact::AssertionFailed {
                 message,
                 kind,
-                place: format_location(&location),
-                details: format_details(&details),
+                place: Text::from(display_line(&assertion.place())),
+                details: format_details(&assertion.details),
             }
         };
         core.record_fact(host, fact);
@@ -235,16 +200,6 @@ fn malformed_message(core: &Core<'_>, host: usize, line: &str, why: &dyn fmt::Di
     let detail =
         format!("`{name}` sends a message that cannot be read ({why}): {line}; send one object of JSON in each line");
     Stop::Failed(Failure::harness("messages", detail))
-}
-
-/// Formats an assertion's source location as `file:line in function`, leaving out the parts that the SDK did not send.
-fn format_location(location: &Value) -> Text {
-    let part = |key: &str, prefix: &str| match &location[key] {
-        Value::String(text) if !text.is_empty() => format!("{prefix}{text}"),
-        Value::Number(number) => format!("{prefix}{number}"),
-        _ => String::new(),
-    };
-    Text::from(display_line(&[part("file", ""), part("begin_line", ":"), part("function", " in ")].concat()))
 }
 
 /// Formats the JSON that a program attached to an SDK message, truncated for a report. `null` and `{}` become an empty

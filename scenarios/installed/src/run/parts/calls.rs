@@ -206,26 +206,6 @@ pub fn is_injected_exception(error: &str, with_causes: &str) -> bool {
     phrases.any(|phrase| text.contains(phrase)) && !reports_unintended_crash(exception_type)
 }
 
-/// Whether log text reports corruption or a failed assertion, which only a `damage` step excuses. A path or an option
-/// with such a word does not count, and neither does `to avoid corruption`.
-pub fn reports_broken_state(text: &str) -> bool {
-    const ASSERTIONS: [&str; 5] =
-        ["assertion fail", "assertion `", "assertionerror", "assert fail", "failed assertion"];
-    const DENIALS: [&str; 9] = ["no", "not", "0", "without", "avoid", "prevent", "for", "possible", "possibly"];
-
-    let text = text.to_lowercase();
-    let words: Vec<&str> =
-        text.split_whitespace().map(|word| word.trim_matches(|c: char| !c.is_alphanumeric())).collect();
-    let names_corruption = |(index, word): (usize, &&str)| {
-        let is_type = word.contains("corrupt") && (word.ends_with("exception") || word.ends_with("error"));
-        // A noun can follow the denial, as in `to prevent data corruption`.
-        let mut before = words[..index].iter().rev().filter(|word| !["data", "database", "file"].contains(word));
-        let is_denied = before.next().is_some_and(|word| DENIALS.contains(word));
-        is_type || ["corrupt", "corrupted", "corruption"].contains(word) && !is_denied
-    };
-    ASSERTIONS.iter().any(|phrase| text.contains(phrase)) || words.iter().enumerate().any(names_corruption)
-}
-
 /// Whether log text reports SIGSEGV. A signal handler can make that crash look like a clean exit.
 pub fn reports_segfault(text: &str) -> bool {
     let text = text.to_lowercase();

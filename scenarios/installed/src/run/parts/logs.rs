@@ -122,7 +122,10 @@ impl Logs {
         let alarm = core.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
         if is_node && calls::names_injected_error(core, host, line) {
             self.injected_error_logged_ns.insert(host, at_ns);
-            if alarm.is_some() && !calls::reports_unintended_crash(line) && !calls::reports_broken_state(line) {
+            if alarm.is_some()
+                && !calls::reports_unintended_crash(line)
+                && !harness::failure::reports_broken_state(line)
+            {
                 core.excuse(ExcuseReason::FailedCall(Excused::Alarms), &[host]);
             }
         }

@@ -86,14 +86,6 @@ pub fn find(system: &AnySystem, setup: Option<&AnyPlan>, totals: &Totals) -> Vec
     gaps
 }
 
-/// Returns the checkers of a declared cluster that tested nothing, if its random plans and all its scenarios have run.
-pub fn idle_checkers(system: &AnySystem, totals: &Totals) -> Vec<Gap> {
-    let has_run_all = system.scenarios.iter().all(|(name, _)| totals.by_scenario.contains_key(*name));
-    let mut gaps = if system.is_declared && has_run_all { find(system, None, totals) } else { Vec::new() };
-    gaps.retain(|gap| gap.target == Target::Check);
-    gaps
-}
-
 /// Returns the names of all features in one category, such as all of the system's step kinds. For operations, these are
 /// the kinds that some run requested.
 fn feature_names<'a>(target: Target, system: &'a AnySystem, left_out: &[LeftOut], totals: &'a Totals) -> Vec<&'a str> {

@@ -131,7 +131,7 @@ fn report_status(corpus: &Corpus, other_violations: u64, args: &Args) -> anyhow:
     let rarer_facts = baseline.rarer_facts(&totals);
     let assessment = Assessor::new(system, &totals)
         .with_gaps(gaps.as_deref())
-        .with_search(is_random && system.needs_system_file)
+        .with_search(is_random && system.has_obligations())
         .with_other_failures(overview.open_violations() + other_violations + rarer_facts.len() as u64)
         .assess();
 

@@ -57,14 +57,13 @@ pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Resul
     Ok(if is_interrupted { exit::INTERRUPTED } else { summary.status })
 }
 
-/// Prints the new failures and the totals to the terminal. `table` is the long form of the totals. For a system file
+/// Prints the new failures and the totals to the terminal. `table` is the long form of the totals. For a user's system
 /// that passes or fails, a short form replaces it unless `--verbose` is given.
 fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
     let Summary { results, assessment, status, .. } = summary;
     let system = jobs.tested.system;
     let tests_system = matches!(jobs.kind, RunKind::System);
-    let has_system_file = tests_system && system.needs_system_file;
-    let is_brief = has_system_file && !jobs.args.verbose;
+    let is_brief = tests_system && system.has_obligations() && !jobs.args.verbose;
     let totals = &results.tally.totals;
     if is_brief && *status == exit::PASSED {
         let brief = brief::passing_summary(system, totals, &summary.obligations);

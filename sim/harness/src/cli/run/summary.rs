@@ -66,9 +66,7 @@ pub(super) struct Results {
     pub system_calls: u64,
     /// Whether the setup failed in the first run, so that the other seeds were not tried.
     pub setup_failed: bool,
-    /// Whether the user has disabled a checker, which then tests nothing.
-    pub has_disabled_checks: bool,
-    /// Whether the plans are for a system file, and have no focus.
+    /// Whether the plans are for a system file or a `Cluster`, and have no focus.
     pub is_search: bool,
 }
 
@@ -89,9 +87,7 @@ impl Summary {
     pub(super) fn new(setup: &AnyPlan, results: Results, kind: RunKind<'_>, pool: &Pool, out: &Path) -> Self {
         let system = setup.system;
         let totals = &results.tally.totals;
-        let gaps = (!(system.is_declared && results.has_disabled_checks)).then_some(&[][..]);
-        let assessment =
-            exit_status::Assessor::new(system, totals).with_gaps(gaps).with_search(results.is_search).assess();
+        let assessment = exit_status::Assessor::new(system, totals).with_search(results.is_search).assess();
         let (test, failing_cases) = match kind {
             RunKind::StandaloneTest(experiments) => conclude_test(&results, experiments, pool, out),
             RunKind::System => (None, FailingCases::default()),

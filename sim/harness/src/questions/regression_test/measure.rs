@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     any::{AnyPlan, StrongerPlan},
+    evidence::Evidence,
     experiment::{Answer, Experiment, Why, stop_if, work},
     notices,
     outcome::Outcome,
@@ -49,6 +50,8 @@ const RUN_TIMEOUT_MIN: Duration = Duration::from_secs(40);
 /// A measured regression test, and the number of seeds that a replay can afford for it.
 pub struct Measurement {
     pub test: MeasuredTest,
+    /// The evidence of the failure, with only the conditions that all failing seeds met.
+    pub evidence: Evidence,
     affordable_seeds: u64,
 }
 
@@ -152,12 +155,13 @@ pub fn measure_with(
     let has_runs = chosen.test.seeds > 0 || chosen.unknown_runs > experiment.host_failures();
     let runs = u128::from(chosen.test.seeds + chosen.unknown_runs);
     let affordable_seeds = (WORK_MAX.as_micros() * runs / chosen.work.as_micros().max(1)) as u64;
-    Ok(has_runs.then_some(Measurement { test: chosen.test, affordable_seeds: affordable_seeds.max(SEEDS_GRANTED) }))
+    let affordable_seeds = affordable_seeds.max(SEEDS_GRANTED);
+    Ok(has_runs.then_some(Measurement { test: chosen.test, evidence: chosen.evidence, affordable_seeds }))
 }
 
 /// Returns the line that tells the user how reliable the regression test is.
 pub fn summary_line(measurement: Option<&Measurement>) -> String {
-    let Some(Measurement { test, affordable_seeds }) = measurement else {
+    let Some(Measurement { test, affordable_seeds, .. }) = measurement else {
         let remedy =
             if interrupt::happened() { "shrink again before you fix the bug" } else { "--budget gives more time" };
         return format!("no time was left to measure the failure rate; {remedy}\n");
@@ -206,6 +210,7 @@ struct Candidate<'a> {
     /// The failure to reproduce.
     failure: &'a Outcome,
     test: MeasuredTest,
+    evidence: Evidence,
     /// Whether a run was rejected because it may hide the failure.
     may_hide: bool,
     /// The number of runs that said nothing. They enter no rate, but make this a poor test.
@@ -231,6 +236,7 @@ impl<'a> Candidate<'a> {
             test: MeasuredTest { needs, round: variant.round, ..MeasuredTest::default() },
             variant,
             failure,
+            evidence: failure.evidence.clone(),
             may_hide: false,
             unknown_runs: 0,
             other_checks: BTreeSet::new(),
@@ -276,6 +282,7 @@ impl<'a> Candidate<'a> {
         self.test.setup_fails |= fails_in_setup(&result);
         if self.regression.is_reproduced_by(&result.verdict) && result.confirmed_parts == self.failure.confirmed_parts {
             self.test.failed.insert(seed);
+            self.evidence.keep_shared_conditions(&result.evidence);
             self.narrow_needs(&self.regression.with_seed(seed), &result);
             return;
         }

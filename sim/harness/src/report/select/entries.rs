@@ -143,6 +143,7 @@ impl<S: System> EntrySelector<'_, S> {
         match content {
             EntryContent::Step { position, .. } => !self.recording.idle_steps.contains(position),
             EntryContent::Failpoint { .. } => true,
+            EntryContent::Event(event) if self.recording.rare_facts.contains(&event.seq) => true,
             EntryContent::Event(event) => match &event.body {
                 Body::Node(fact) => is_possible_cause && S::timeline_facts().contains(&S::fact_name(fact)),
                 Body::Simulator(event) => {

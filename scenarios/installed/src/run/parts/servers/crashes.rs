@@ -15,7 +15,7 @@ use crate::{
     log_tail::{self, CrashReport},
     run::{
         core::Core,
-        parts::{calls, missing_files, programs::Programs},
+        parts::{missing_files, programs::Programs},
     },
     spec::{settings::Restart, terms::Notice},
 };
@@ -288,7 +288,7 @@ impl Servers {
         // A node is allowed to stop responding after a step damaged one of its files.
         let is_damaged = context.core.is_excused(node, Excused::Silence);
         if !is_damaged
-            && (!report.gives_up() || calls::reports_broken_state(report.error()))
+            && (!report.gives_up() || harness::failure::reports_broken_state(report.error()))
             && self.injected_cause(context, node, ExitManner::of_crash(Some(report)), report.error()).is_none()
         {
             let reason = Some(report.error());

@@ -85,7 +85,7 @@ impl Servers {
         manner: ExitManner,
         reason: &str,
     ) -> Option<ExcuseReason<'static>> {
-        let is_broken = calls::reports_broken_state(reason);
+        let is_broken = harness::failure::reports_broken_state(reason);
         if !is_broken && self.is_due_to_disk_fault(context, node, reason) {
             return Some(ExcuseReason::DiskError);
         }

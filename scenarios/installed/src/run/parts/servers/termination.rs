@@ -237,7 +237,7 @@ impl Servers {
         self.by_node[node].has_exited_successfully = status.success();
         let termination = describe_exit(context, node, status, reason.as_deref(), report.as_ref());
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
-        let is_broken = calls::reports_broken_state(full_reason);
+        let is_broken = harness::failure::reports_broken_state(full_reason);
         let manner = if report.is_none() && reason.is_some() {
             ExitManner::Clean
         } else {

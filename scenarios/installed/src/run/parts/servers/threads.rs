@@ -77,7 +77,7 @@ impl Servers {
         }
         let site = context.core.machine_kind(node).to_owned() + &context.core.mask.clauses(error);
         let termination = Termination::thread_exception(site.clone(), error);
-        if !self.withheld.contains(&termination) && !calls::reports_broken_state(error) {
+        if !self.withheld.contains(&termination) && !harness::failure::reports_broken_state(error) {
             self.by_node[node].excusable_exception = Some(site);
         }
         self.withhold_unless_known(context.core, node, at_ns, error, termination);
@@ -86,7 +86,7 @@ impl Servers {
     fn is_exception_excused(&self, context: &mut ExitContext<'_, '_>, node: usize, error: &str) -> bool {
         let is_injected = calls::is_injected_exception(error, error);
         let manner = if is_injected { ExitManner::InjectedException } else { ExitManner::OtherException };
-        END_OF_STREAM_ERRORS.iter().any(|name| error.contains(name)) && !calls::reports_broken_state(error)
+        END_OF_STREAM_ERRORS.iter().any(|name| error.contains(name)) && !harness::failure::reports_broken_state(error)
             || self.has_given_up(context, node, manner, error)
     }
 
@@ -97,7 +97,7 @@ impl Servers {
             !self.is_up(node) || self.by_node[node].tolerated_panic_start == Some(context.core.start_count(node));
         let has_lost_peer = log_tail::names_network_error(message)
             && !calls::reports_unintended_crash(message)
-            && !calls::reports_broken_state(message);
+            && !harness::failure::reports_broken_state(message);
         let is_damaged = context.core.is_excused(node, Excused::Silence);
         may_lack_thread && is_follow_up(message)
             || has_lost_peer

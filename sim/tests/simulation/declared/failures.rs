@@ -1,0 +1,87 @@
+//! Tests which exits are excused, and what a saved failure knows about itself.
+
+use std::{fs, path::PathBuf, time::Duration};
+
+use env::Env;
+use failpoints::point;
+use sim::cluster::{Cluster, Me};
+
+use super::{Fact, SECOND, plain, serve, site, with_clients};
+
+/// Adds a node that exits with `error`, at `delay` after its failpoint has returned.
+fn exiting(delay: Duration, error: &'static str) -> Cluster<Fact> {
+    let node = move |env: Env<Fact>, _| async move {
+        while point!(env.points, site::BEFORE_STORE).await.is_none() {
+            env.sleep(SECOND / 10).await;
+        }
+        env.sleep(delay).await;
+        Err::<(), _>(error)
+    };
+    plain().node("worker", node).failpoints(site::TABLE).scenario("error", |plan| {
+        plan.on("stored").failpoint("worker", "before-store", "1*return").wait(20 * SECOND).expect("stored");
+    })
+}
+
+#[test]
+fn an_injected_error_excuses_only_itself() {
+    let run = "run error --seed 1";
+    let quote = "excused an exit of `worker` after an injected error: gave up";
+    exiting(Duration::ZERO, "gave up").test_command(run, 0, quote);
+    exiting(9 * SECOND, "before-store failed").test_command(run, 0, "injected error: before-store failed");
+    exiting(9 * SECOND, "gave up").test_command(run, 1, "gave up");
+    exiting(Duration::ZERO, "the index is corrupt").test_command(run, 1, "the index is corrupt");
+}
+
+#[test]
+fn panics_at_two_places_are_two_failures() {
+    let node = |env: Env<Fact>, _| async move {
+        env.sleep(SECOND).await;
+        if env.rng.below(2) == 0 {
+            std::hint::black_box(None::<()>).unwrap();
+        }
+        std::hint::black_box(None::<()>).unwrap();
+    };
+    let cluster = plain().node("worker", node).scenario("idle", |plan| _ = plan.expect("never"));
+    // The second of two lines about failures follows the first one's command.
+    cluster.test_command("run idle --seeds 1..10", 1, ".toml\n  FAIL process-panics");
+}
+
+#[test]
+fn a_plan_runs_only_on_its_own_test() {
+    let directory = tempfile::tempdir().expect("a temporary folder");
+    let own = format!("simulation: {}: declared::failures::a_plan_runs_only_on_its_own_test", file!());
+    for (name, status, text) in
+        [(&*own, 0, "pass"), ("other: tests/sim.rs: simulate", 2, &*format!("tests = \"{own}\""))]
+    {
+        let path = directory.path().join("plan.toml");
+        let plan = format!("reenact = 1\ntests = '{name}'\nscenario = 'hand-written'\nseed = '1'\nsteps = []\n");
+        fs::write(&path, plan).expect("the folder is writable");
+        plain().test_command(&format!("replay {}", path.display()), status, text);
+    }
+}
+
+#[test]
+fn a_slower_start_is_no_fix() {
+    let cluster = |start: Duration, is_fixed: bool| {
+        // The bug: a restart deletes the keys.
+        let server = move |env: Env<Fact>, me: Me| async move {
+            env.sleep(start).await;
+            for name in env.disk.list("").await?.iter().filter(|_| !is_fixed) {
+                env.disk.remove(name).await?;
+            }
+            serve(env, me).await
+        };
+        with_clients(Cluster::new().node("server", server))
+            .scenario("loss", |plan| _ = plan.wait(SECOND).power_loss("server", SECOND))
+    };
+    // Each process of this test must use the same directory.
+    let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("a_slower_start_is_no_fix");
+    let (run, replay) = (format!("run loss --seed 1 --out {}", out.display()), out.join("loss-1.toml"));
+    cluster(Duration::ZERO, false).test_command(&run, 1, "no-order");
+    let kept = out.join("kept.toml");
+    let shrink = format!("shrink {} -o {}", replay.display(), kept.display());
+    cluster(Duration::ZERO, false).test_command(&shrink, 0, "kept.toml");
+    let replay = format!("replay {}", kept.display());
+    cluster(Duration::ZERO, true).test_command(&replay, 0, "pass");
+    cluster(20 * SECOND, false).test_command(&replay, 3, "before its first fault");
+}
