@@ -46,20 +46,20 @@ pub const CRATES: &[Crate] = &[
         may_use: &["text-files"],
         never: &["clap", "madsim", "node", "raft", "scenarios", "sim"],
     },
-    Crate { folder: "sim", name: "sim", may_use: &["disks", "env", "failpoints", "harness", "histories"], never: &[] },
     Crate {
-        folder: "scenarios/installed",
+        folder: "sim/nodes",
+        name: "sim",
+        may_use: &["disks", "env", "failpoints", "harness", "histories"],
+        never: &[],
+    },
+    Crate {
+        folder: "sim/installed",
         name: "installed",
         may_use: &["compose", "failpoints", "functions", "harness", "histories", "images", "machine", "text-files"],
         never: STORE,
     },
-    Crate {
-        folder: "scenarios/installed/compose",
-        name: "compose",
-        may_use: &["seeds", "text-files"],
-        never: NO_HARNESS,
-    },
-    Crate { folder: "scenarios/installed/images", name: "images", may_use: &[], never: NO_HARNESS },
+    Crate { folder: "sim/compose", name: "compose", may_use: &["seeds", "text-files"], never: NO_HARNESS },
+    Crate { folder: "sim/images", name: "images", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/functions", name: "functions", may_use: &["events"], never: NO_HARNESS },
     Crate { folder: "sim/shim", name: "shim", may_use: &[], never: NO_HARNESS },
     Crate {
@@ -68,12 +68,7 @@ pub const CRATES: &[Crate] = &[
         may_use: &["disks", "events", "functions", "seeds", "shim"],
         never: NO_HARNESS,
     },
-    Crate {
-        folder: "scenarios/storage",
-        name: "storage",
-        may_use: &["failpoints", "harness", "machine"],
-        never: STORE,
-    },
+    Crate { folder: "sim/storage", name: "storage", may_use: &["failpoints", "harness", "machine"], never: STORE },
     Crate {
         folder: "scenarios/storage/adapters",
         name: "adapters",
@@ -101,13 +96,13 @@ pub const CRATES: &[Crate] = &[
     },
     Crate { folder: "node/release", name: "release", may_use: &["failpoints"], never: &["madsim", "raft"] },
     Crate {
-        folder: "scenarios",
+        folder: "scenarios/store",
         name: "scenarios",
         may_use: &["env", "failpoints", "harness", "installed", "node", "sim"],
         never: &[],
     },
     Crate { folder: "scenarios/raft-kv", name: "raft-kv", may_use: &["env", "failpoints", "sim"], never: &["node"] },
-    Crate { folder: "scenarios/reenact", name: "reenact", may_use: &["harness", "installed", "scenarios"], never: &[] },
+    Crate { folder: "scenarios/cli", name: "reenact", may_use: &["harness", "installed", "scenarios"], never: &[] },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },
 ];
 
@@ -153,8 +148,8 @@ const NAME_RULES: &[NameRule] = &[
         remedy: "return the text, or use `notices`; only `cli` prints",
     },
     NameRule {
-        files: &["scenarios/installed/src/"],
-        except: &["scenarios/installed/src/bin", "scenarios/installed/src/commands", "scenarios/installed/src/lib"],
+        files: &["sim/installed/src/"],
+        except: &["sim/installed/src/bin", "sim/installed/src/commands", "sim/installed/src/lib"],
         names: &["cli"],
         anywhere: true,
         remedy: "import it from the module of `harness` that defines it; only commands use the command line",
@@ -174,36 +169,36 @@ const NAME_RULES: &[NameRule] = &[
         remedy: "remove it; this crate must be the same with and without the simulator",
     },
     NameRule {
-        files: &["sim/src/", "sim/examples/"],
+        files: &["sim/nodes/src/", "sim/nodes/examples/"],
         except: &[],
         names: &["raft"],
         anywhere: false,
-        remedy: "move it to sim/tests; the simulator must work for every system",
+        remedy: "move it to sim/nodes/tests; the simulator must work for every system",
     },
     NameRule {
-        files: &["scenarios/src/", "sim/src/", "sim/examples/"],
-        except: &["scenarios/src/program", "scenarios/src/bench"],
+        files: &["scenarios/store/src/", "sim/nodes/src/", "sim/nodes/examples/"],
+        except: &["scenarios/store/src/program", "scenarios/store/src/bench"],
         names: &["anyhow", "clap"],
         anywhere: false,
         remedy: "use typed errors and `harness::cli`; only programs need more",
     },
     NameRule {
-        files: &["scenarios/", "sim/src/", "sim/examples/"],
+        files: &["scenarios/", "sim/installed/", "sim/storage/", "sim/nodes/src/", "sim/nodes/examples/"],
         // It only removes the colours from a program's output.
-        except: &["scenarios/installed/src/runners/report.rs"],
+        except: &["sim/installed/src/runners/report.rs"],
         names: &["anstream", "comfy_table", "indicatif"],
         anywhere: false,
         remedy: "use `harness::cli::output`, which prints all tables and progress",
     },
     NameRule {
-        files: &["scenarios/src/"],
-        except: &["scenarios/src/sim_env"],
+        files: &["scenarios/store/src/"],
+        except: &["scenarios/store/src/sim_env"],
         names: &["sim"],
         anywhere: false,
         remedy: "import it from `crate::sim_env`, the only module that uses the simulator directly",
     },
     NameRule {
-        files: &["scenarios/src/check.rs", "scenarios/src/check/"],
+        files: &["scenarios/store/src/check.rs", "scenarios/store/src/check/"],
         except: &[],
         names: &["cluster", "nemesis", "sim_env"],
         anywhere: false,
@@ -313,14 +308,14 @@ mod tests {
         for (path, text) in [
             ("node/Cargo.toml", "[dependencies]\nfailpoints.workspace = true\ntokio.workspace = true\n"),
             ("sim/env/Cargo.toml", "[dependencies]\nfailpoints.workspace = true\n"),
-            ("scenarios/Cargo.toml", "[dependencies]\nsim.workspace = true\nnode = { workspace = true }\n"),
+            ("scenarios/store/Cargo.toml", "[dependencies]\nsim.workspace = true\nnode = { workspace = true }\n"),
             ("sim/harness/Cargo.toml", "[dependencies]\nfailpoints.workspace = true\nclap.workspace = true\n"),
             ("node/src/env.rs", "//! Does not use madsim.\nfn a(sim: u8) -> u8 { sim }\n"),
-            ("sim/tests/raft.rs", "use raft::Raft;"),
-            ("scenarios/src/sim_env/disk.rs", "use node::env::Disk;\nuse sim::Disk as Simulated;"),
-            ("scenarios/src/cluster.rs", "use node::Store;\nuse crate::sim_env::World;\nuse harness::Stream;"),
-            ("scenarios/src/check/raft.rs", "use node::Fact;\nlet cluster = 1;"),
-            ("scenarios/src/program.rs", "use clap::Parser;\nuse crate::plan;"),
+            ("sim/nodes/tests/raft.rs", "use raft::Raft;"),
+            ("scenarios/store/src/sim_env/disk.rs", "use node::env::Disk;\nuse sim::Disk as Simulated;"),
+            ("scenarios/store/src/cluster.rs", "use node::Store;\nuse crate::sim_env::World;\nuse harness::Stream;"),
+            ("scenarios/store/src/check/raft.rs", "use node::Fact;\nlet cluster = 1;"),
+            ("scenarios/store/src/program.rs", "use clap::Parser;\nuse crate::plan;"),
         ] {
             assert_eq!(problems(path, text), [], "{path}");
         }
@@ -339,7 +334,7 @@ mod tests {
                 "`node` depends on `sim`",
             ),
             (
-                "sim/Cargo.toml",
+                "sim/nodes/Cargo.toml",
                 "[dependencies]\nx = { package = \"node\", path = \"y\" }\n",
                 1,
                 "`sim` depends on `node`",
@@ -355,10 +350,10 @@ mod tests {
     fn forbidden_names_are_reported_with_their_line() {
         for (path, text, line, problem) in [
             ("node/src/a.rs", "#[cfg(madsim)]\nfn a() {}", 1, "uses `madsim`"),
-            ("sim/src/a.rs", "fn a() { raft::new() }", 1, "uses `raft`"),
-            ("scenarios/src/run.rs", "use clap::Parser;", 1, "uses `clap`"),
-            ("scenarios/src/run.rs", "use node::Store;\nuse sim::World;", 2, "uses `sim`"),
-            ("scenarios/src/check/raft.rs", "use crate::sim_env::World;", 1, "uses `sim_env`"),
+            ("sim/nodes/src/a.rs", "fn a() { raft::new() }", 1, "uses `raft`"),
+            ("scenarios/store/src/run.rs", "use clap::Parser;", 1, "uses `clap`"),
+            ("scenarios/store/src/run.rs", "use node::Store;\nuse sim::World;", 2, "uses `sim`"),
+            ("scenarios/store/src/check/raft.rs", "use crate::sim_env::World;", 1, "uses `sim_env`"),
         ] {
             assert_eq!(problems(path, text), [(line, problem.to_owned())], "{path}");
         }

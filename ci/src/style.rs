@@ -19,15 +19,15 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` and
 /// `sharing.rs` keep results that are the same whichever run has made them.
 const GLOBAL_STATE: &[&str] = &[
-    "sim/src/cluster/commands.rs",
-    "sim/src/cluster/system.rs",
-    "sim/src/cluster/unserved.rs",
-    "sim/src/allocator.rs",
-    "sim/src/fork.rs",
+    "sim/nodes/src/cluster/commands.rs",
+    "sim/nodes/src/cluster/system.rs",
+    "sim/nodes/src/cluster/unserved.rs",
+    "sim/nodes/src/allocator.rs",
+    "sim/nodes/src/fork.rs",
     "failpoints/src/watch.rs",
-    "scenarios/src/forks.rs",
-    "scenarios/installed/src/run/once.rs",
-    "scenarios/installed/src/run/test/sharing.rs",
+    "scenarios/store/src/forks.rs",
+    "sim/installed/src/run/once.rs",
+    "sim/installed/src/run/test/sharing.rs",
     "ci/",
     "sim/harness/src/notices.rs",
     "sim/harness/src/pool/activity.rs",
@@ -40,15 +40,15 @@ const GLOBAL_STATE: &[&str] = &[
     "sim/shim/src/counter/copy.rs",
     "sim/shim/src/counter/scratch.rs",
     "sim/shim/src/frames.rs",
-    "sim/src/entropy.rs",
-    "sim/src/entropy/",
+    "sim/nodes/src/entropy.rs",
+    "sim/nodes/src/entropy/",
     // These answer calls that have no argument for a run, such as `malloc`, `clock_gettime` and signal handlers.
-    "sim/src/clock/std_time.rs",
-    "sim/src/heap.rs",
-    "sim/src/task.rs",
-    "sim/src/task/spans.rs",
-    "sim/src/world/watched.rs",
-    "sim/src/panics.rs",
+    "sim/nodes/src/clock/std_time.rs",
+    "sim/nodes/src/heap.rs",
+    "sim/nodes/src/task.rs",
+    "sim/nodes/src/task/spans.rs",
+    "sim/nodes/src/world/watched.rs",
+    "sim/nodes/src/panics.rs",
 ];
 
 /// Lexing is slow, so each rule that needs tokens first looks for its words in the text.
@@ -177,7 +177,10 @@ mod tests {
         assert_eq!(problems("node/src/engine.rs", text), []);
         let long = format!("//! Long.\n{}", "// x\n".repeat(LINES_MAX - 1));
         assert_eq!(problems("node/src/engine/types_of_tables.rs", &long), []);
-        assert_eq!(problems("sim/tests/world.rs", "//! Tests.\nstatic DROPS: AtomicU64 = AtomicU64::new(0);"), []);
+        assert_eq!(
+            problems("sim/nodes/tests/world.rs", "//! Tests.\nstatic DROPS: AtomicU64 = AtomicU64::new(0);"),
+            []
+        );
         let statics = "//! A.\nstatic NAMES: &[&str] = &[];\nfn a(b: &'static Mutex<u8>) -> &'static str { \"\" }";
         assert_eq!(problems("node/src/a.rs", statics), []);
     }
@@ -198,9 +201,9 @@ mod tests {
             ("node/src/utils.rs", "//! A.", 1, "the name `utils` does not tell the contents"),
             ("node/src/common/a.rs", "//! A.", 1, "the name `common` does not tell the contents"),
             ("node/src/a.rs", "//! A.\n#[test]\n#[ignore = \"flaky\"]\nfn a() {}", 3, "an ignored test"),
-            ("sim/src/a.rs", "//! A.\nstatic A: AtomicU8 = AtomicU8::new(0);", 2, "global mutable state"),
-            ("sim/src/a.rs", "//! A.\npub static A: LazyLock<u8> = LazyLock::new(f);", 2, "global mutable state"),
-            ("sim/src/a.rs", "//! A.\nthread_local! {}", 2, "global mutable state"),
+            ("sim/nodes/src/a.rs", "//! A.\nstatic A: AtomicU8 = AtomicU8::new(0);", 2, "global mutable state"),
+            ("sim/nodes/src/a.rs", "//! A.\npub static A: LazyLock<u8> = LazyLock::new(f);", 2, "global mutable state"),
+            ("sim/nodes/src/a.rs", "//! A.\nthread_local! {}", 2, "global mutable state"),
         ];
         for (path, text, line, problem) in cases {
             assert_eq!(problems(path, text), [(line, problem.to_owned())], "{path}");

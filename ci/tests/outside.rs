@@ -14,7 +14,7 @@ use std::{
 
 /// The folders of the crates that other systems depend on.
 const CRATES: [(&str, &str); 4] =
-    [("env", "sim/env"), ("failpoints", "failpoints"), ("sim", "sim"), ("storage", "scenarios/storage")];
+    [("env", "sim/env"), ("failpoints", "failpoints"), ("sim", "sim/nodes"), ("storage", "sim/storage")];
 
 /// The address of this repository in the guide.
 const ADDRESS: &str = "git = \"URL\"";

@@ -8,7 +8,7 @@ use crate::finding::Finding;
 use crate::tokens::{Kind, Token, tokens};
 use crate::workspace::{File, Workspace};
 
-const SOURCES: &str = "scenarios/installed/src/";
+const SOURCES: &str = "sim/installed/src/";
 
 /// The layers from top to bottom. A file belongs to the longest one that begins its path.
 const LAYERS: &[&str] = &[
