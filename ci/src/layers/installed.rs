@@ -17,10 +17,10 @@ const LAYERS: &[&str] = &[
     "search",
     "run",
     "run/workloads",
-    "run/script",
+    "run/phases",
     "run/world",
-    "run/parts",
-    "run/core",
+    "run/components",
+    "run/state",
     "migrate/tests",
     "migrate/fingerprints",
     "check",
@@ -36,7 +36,7 @@ const LAYERS: &[&str] = &[
 const EXEMPT: &[&str] = &["lib", "bin"];
 
 /// The structs of a run that all parts share.
-const SHARED: [&str; 2] = ["World", "Core"];
+const SHARED: [&str; 2] = ["World", "RunState"];
 
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let files: Vec<(&str, &File)> = workspace
@@ -55,14 +55,14 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
         };
         let tokens = tokens(&file.text);
         findings.extend(upward_imports(file, &tokens, module, layer));
-        if is_within(module, "run/parts") {
+        if is_within(module, "run/components") {
             findings.extend(public_fields(file, &tokens, &states));
         }
         if module == "run/world" {
             findings.extend(public_fields(file, &tokens, &["World"]));
         }
         findings.extend(other_workloads(file, &tokens, module));
-        if !is_within(module, "run/world") && module != "run/core" {
+        if !is_within(module, "run/world") && module != "run/state" {
             findings.extend(shared_impls(file, &tokens));
         }
     }
@@ -200,7 +200,12 @@ fn shared_impls(file: &File, tokens: &[Token<'_>]) -> Vec<Finding> {
         let head = head.take_while(|token| !matches!(token.kind, Kind::Punctuation('{') | Kind::Ident("where")));
         let name = head.filter_map(name_of).last().filter(|name| SHARED.contains(name))?;
         let remedy = "write a function, or a method of the part that owns the state";
-        Some(Finding::new(file, tokens[at].line, format!("`impl {name}` is outside run/world and run/core.rs"), remedy))
+        Some(Finding::new(
+            file,
+            tokens[at].line,
+            format!("`impl {name}` is outside run/world and run/state.rs"),
+            remedy,
+        ))
     };
     (0..tokens.len())
         .filter(|at| tokens[*at].kind == Kind::Ident("impl") && begins_item(*at))
@@ -249,7 +254,7 @@ mod tests {
 
     /// The findings of the whole step for one file, beside a `World`.
     fn problems(path: &str, text: &str) -> Vec<(usize, String)> {
-        let world = "pub struct World<'a> { core: Core<'a>, logs: Logs, workers: Option<parts::Workers> }";
+        let world = "pub struct World<'a> { run: RunState<'a>, logs: Logs, workers: Option<components::Workers> }";
         let files = [(&format!("{SOURCES}run/world.rs")[..], world), (&format!("{SOURCES}{path}")[..], text)];
         let findings = crate::layers::check(&Workspace::of(&files));
         findings.into_iter().map(|finding| (finding.line, finding.problem)).collect()
@@ -259,10 +264,10 @@ mod tests {
     fn imports_that_point_downwards_have_no_findings() {
         for (path, text) in [
             ("commands/init.rs", "use crate::{run::{self, world::World as W}, spec::*, system::a,};"),
-            ("run.rs", "use self::parts::Logs;\nuse super::check::ALL;\nmod tests { use super::*; }"),
-            ("run/once.rs", "use super::{Stop, script::play};"),
-            ("run/parts/logs.rs", "use super::{super::core::Core, workers};\npub(in crate::run) fn a() {}"),
-            ("run/parts.rs", "mod tests { use super::Logs; }\nuse super::core::Core;"),
+            ("run.rs", "use self::components::Logs;\nuse super::check::ALL;\nmod tests { use super::*; }"),
+            ("run/once.rs", "use super::{Stop, phases::play};"),
+            ("run/components/logs.rs", "use super::{super::state::RunState, workers};\npub(in crate::run) fn a() {}"),
+            ("run/components.rs", "mod tests { use super::Logs; }\nuse super::state::RunState;"),
             (
                 "spec.rs",
                 "// crate::run::a\nconst A: &str = \"crate::run\";\npub(crate) fn a() { crate::spec::b::<u8>() }",
@@ -280,9 +285,14 @@ mod tests {
             ("spec.rs", "fn a() { crate::run::b() }", 1, "`spec` uses `run::b` of the higher layer `run`"),
             ("check/a.rs", "use crate::{\nspec::{A as B, c},\nsearch::{D}};", 3, "`check` uses `search::D` of"),
             ("client.rs", "mod tests { use super::*; }\nuse super::check;", 2, "`client` uses `check` of"),
-            ("run/parts/a.rs", "use super::super::world::World;", 1, "`run/parts` uses `run::world::World` of"),
-            ("run/core.rs", "use super::parts::*;", 1, "`run/core` uses `run::parts` of"),
-            ("run/script/a.rs", "use crate::run::Stop;", 1, "`run/script` uses `run::Stop` of the higher layer `run`"),
+            (
+                "run/components/a.rs",
+                "use super::super::world::World;",
+                1,
+                "`run/components` uses `run::world::World` of",
+            ),
+            ("run/state.rs", "use super::components::*;", 1, "`run/state` uses `run::components` of"),
+            ("run/phases/a.rs", "use crate::run::Stop;", 1, "`run/phases` uses `run::Stop` of the higher layer `run`"),
             ("check.rs", "use crate::Installed;", 1, "`check` uses `Installed` of no layer"),
             ("runner.rs", "", 1, "the file is in no layer"),
         ] {
@@ -295,10 +305,10 @@ mod tests {
     fn only_the_state_of_a_part_must_not_have_public_fields() {
         let problem = |name| format!("`{name}` owns its state, and has a public field");
         let logs = "pub struct Line { pub text: u8 }\npub struct Logs<F: Fn()> {\nown: F,\npub(super) lines: u8 }";
-        assert_eq!(problems("run/parts/logs.rs", logs), [(4, problem("Logs"))]);
-        assert_eq!(problems("run/parts/workers.rs", "pub struct Workers(pub u8);"), [(1, problem("Workers"))]);
-        assert_eq!(problems("run/parts/workers.rs", "pub struct Workers;\nimpl Workers { pub fn new() {} }"), []);
-        assert_eq!(problems("run/core.rs", "pub struct Core { pub now: u8 }"), []);
+        assert_eq!(problems("run/components/logs.rs", logs), [(4, problem("Logs"))]);
+        assert_eq!(problems("run/components/workers.rs", "pub struct Workers(pub u8);"), [(1, problem("Workers"))]);
+        assert_eq!(problems("run/components/workers.rs", "pub struct Workers;\nimpl Workers { pub fn new() {} }"), []);
+        assert_eq!(problems("run/state.rs", "pub struct RunState { pub now: u8 }"), []);
     }
 
     #[test]
@@ -310,7 +320,7 @@ mod tests {
     #[test]
     fn neither_the_script_nor_a_workload_knows_another_workload() {
         for (path, text, count) in [
-            ("run/script/start.rs", "use crate::run::workloads::keys::Keys;", 1),
+            ("run/phases/start.rs", "use crate::run::workloads::keys::Keys;", 1),
             ("run/workloads/table/trial.rs", "use crate::run::workloads::keys::Keys;", 1),
             ("run/workloads/table.rs", "use super::{found_if, keys::Keys};", 1),
             ("run/workloads/table/trial.rs", "use super::{state::Workers, super::found_if};", 0),
@@ -322,11 +332,11 @@ mod tests {
     #[test]
     fn only_their_own_files_add_methods_to_the_world_and_the_core() {
         for (path, text, count) in [
-            ("run/script/start.rs", "impl World<'_> {}", 1),
-            ("run/parts/logs.rs", "use a;\nimpl<'a> core::Core<'a> where A: B {}", 1),
+            ("run/phases/start.rs", "impl World<'_> {}", 1),
+            ("run/components/logs.rs", "use a;\nimpl<'a> state::RunState<'a> where A: B {}", 1),
             ("run.rs", "#[a]\nimpl Drop for World<'_> {}", 1),
             ("run/world/rest.rs", "impl World<'_> {}", 0),
-            ("run/core.rs", "impl Core<'_> {}", 0),
+            ("run/state.rs", "impl RunState<'_> {}", 0),
             ("run.rs", "impl From<World> for A {}\nfn a(b: impl Fn() -> World) {}", 0),
         ] {
             assert_eq!(problems(path, text).len(), count, "{path}: {text}");

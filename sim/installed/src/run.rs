@@ -10,10 +10,10 @@
 //! | layer | contents |
 //! |---|---|
 //! | `workloads` | the workloads, each with its state and its actions in every stage |
-//! | `script` | takes a run through its phases, with their requests and waits |
-//! | `world` | joins `core` and `parts`, and contains the loop that advances time |
-//! | `parts` | servers, clients, operator, invariants, logs and others; each owns its state |
-//! | `core` | the state that all parts share (cluster, event recorder, scheduled tasks), and the error types |
+//! | `phases` | takes a run through its phases, with their requests and waits |
+//! | `world` | joins `state` and `components`, and contains the loop that advances time |
+//! | `components` | servers, clients, operator, invariants, logs and others; each owns its state |
+//! | `state` | the state that all components share (cluster, event recorder, scheduled tasks), and the error types |
 //!
 //! The other modules prepare runs, start them for various purposes, or process their results.
 //!
@@ -31,7 +31,7 @@
 //! | `users` | retries as an ordinary user if the programs refuse to run as root |
 //! | `jump_counter` | chooses the processes that count their jumps, and records that choice |
 //! | `failures` | adds the kind of machine and the related step to each failure |
-//! | `story` | tells what happened to the value that was lost or duplicated |
+//! | `item_history` | tells what happened to the value that was lost or duplicated |
 //! | `summary` | summarises what runs checked, and which failures they tolerated |
 //! | `used` | the notes and disks that a failing run leaves, and the host files that runs use |
 //! | `final_disks` | hands over the disks of a failing run |
@@ -40,22 +40,22 @@
 
 mod cache;
 mod checked;
+mod components;
 pub mod controls;
-mod core;
 pub mod counts;
 mod failures;
 mod final_disks;
 pub mod generator;
 mod halted;
+mod item_history;
 mod job;
 pub mod jump_counter;
 mod limits;
 mod observed;
 mod once;
-mod parts;
-mod script;
+mod phases;
 pub mod stalls;
-mod story;
+mod state;
 pub mod summary;
 pub mod test;
 pub mod used;
@@ -78,19 +78,19 @@ use serde::{Deserialize, Serialize};
 use self::{
     checked::{CheckedRun, OpenQuestions},
     controls::{blame, expected_state, flakiness, sweeps, symptoms, watchdogs},
-    core::Stop,
+    state::Stop,
 };
 use crate::spec::{Installed, date, images, knobs, secrets};
 
 pub use self::{
     cache::Cacheable,
+    components::commands,
     controls::blame::without_faults,
-    core::{IoError, Observer, RunError},
     final_disks::FinalDisks,
     job::{Job, Purpose},
     observed::{Measurement, RecordingOutcome, measure, record_events_inside},
-    parts::commands,
-    script::{FULL_PYTHON_MODULE, closing_steps_start},
+    phases::{FULL_PYTHON_MODULE, closing_steps_start},
+    state::{IoError, Observer, RunError},
     world::enter,
 };
 

@@ -29,7 +29,7 @@ use machine::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::store::Store;
-use super::{IsolatedRequest, RunError, parts::assertions};
+use super::{IsolatedRequest, RunError, components::assertions};
 use crate::spec::{SystemFile, container::MountSource, project_files, secrets};
 
 /// While another process computes the same cache entry, a request waits at most its time limit divided by this number.

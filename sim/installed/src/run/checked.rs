@@ -19,15 +19,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Job,
+    components::servers::ServerFailure,
     controls::{sweeps, watchdogs::ExitDuringHold},
-    core::{Phase, Stop, SuspectedMistake, fail},
     enter, failures,
     final_disks::Destination,
-    jump_counter,
-    parts::servers::ServerFailure,
-    resolve_plan,
-    script::{self, ScriptInputs, evidence::Releases},
-    stalls, story, summary,
+    item_history, jump_counter,
+    phases::{self, ScriptInputs, evidence::Releases},
+    resolve_plan, stalls,
+    state::{Phase, Stop, SuspectedMistake, fail},
+    summary,
     used::{self, FailureState, RunNotes},
     users,
     workloads::{self, operations::StateOutputs},
@@ -148,20 +148,20 @@ fn create_file(path: &Path) -> Result<File, Stop> {
 /// Takes the run through all of its phases. If it passes, checks that it tested enough, and then tries the power losses
 /// that its `sweep` steps picked.
 fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
-    let played = match script::run_all_phases(world, inputs) {
-        Ok(()) => script::endless_loops::await_suspect(world),
+    let played = match phases::run_all_phases(world, inputs) {
+        Ok(()) => phases::endless_loops::await_suspect(world),
         Err(Stop::ObserverDone) if world.computations().has_stopped() => {
-            world.abandon_plan().and_then(|()| script::endless_loops::await_suspect(world)).and(Err(Stop::ObserverDone))
+            world.abandon_plan().and_then(|()| phases::endless_loops::await_suspect(world)).and(Err(Stop::ObserverDone))
         }
         Err(stop) => Err(stop),
     };
     let mut end = ScriptEnd { is_complete: played.is_ok(), failure: None, possible_mistake: None, sweep_suspect: None };
 
-    let played = played.and_then(|()| script::sufficiency::require_sufficient_testing(world));
+    let played = played.and_then(|()| phases::sufficiency::require_sufficient_testing(world));
     let events = world.close_event_feed();
     // A sweep rewinds the disks. If it finds a suspect, the failures that it caused belong to that suspect's run.
     let before_sweeps = if played.is_ok() { world.server_failures() } else { Vec::new() };
-    let checked = played.and_then(|()| script::sweep::check_all(world));
+    let checked = played.and_then(|()| phases::sweep::check_all(world));
     match checked {
         Ok(suspect) => end.sweep_suspect = suspect,
         Err(Stop::Violated | Stop::ObserverDone) => {}
@@ -172,7 +172,7 @@ fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
         }
         Err(Stop::Failed(failure)) => {
             // An endless loop in a server that was ready becomes a violation. Any other failure leaves no verdict.
-            if let Err(failure) = script::endless_loops::report(world, failure) {
+            if let Err(failure) = phases::endless_loops::report(world, failure) {
                 end.failure = Some(users::flag_root_refusal(world, failure));
             }
         }
@@ -180,7 +180,7 @@ fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
     // The user of `enter` still needs the machines.
     if (end.is_complete || world.recorder().has_violation())
         && !world.has_enter_session()
-        && let Err(Stop::Failed(failure)) = script::event_invariants::check_all(world, &events)
+        && let Err(Stop::Failed(failure)) = phases::event_invariants::check_all(world, &events)
         && !world.recorder().has_violation()
     {
         end.failure.get_or_insert(failure);
@@ -204,11 +204,11 @@ fn report_withheld_failures(world: &mut World<'_>, end: &ScriptEnd, before_sweep
 
     // A run that real time has ended would not repeat.
     let is_repeatable = |failure: &Failure| failure.check != RUN_TIMEOUT && failure.check != users::NEEDS_USER;
-    if !end.failure.as_ref().is_some_and(is_repeatable) || world.core().phase() == Phase::Start {
+    if !end.failure.as_ref().is_some_and(is_repeatable) || world.run().phase() == Phase::Start {
         return false;
     }
     let mut failures = world.server_failures();
-    failures.retain(|failure| world.core().phase() >= Phase::Work || !failure.termination.may_be_setup_mistake());
+    failures.retain(|failure| world.run().phase() >= Phase::Work || !failure.termination.may_be_setup_mistake());
     world.report_withheld(failures, WithoutViolation::NewFails)
 }
 
@@ -239,12 +239,12 @@ fn build_response(
     let stamp = world.stamp();
     world.recorder().finish(stamp);
     let mut record = world.recorder().recorded();
-    failures::add_machine_kind_and_step(world.core(), &mut record);
-    story::add(world.core(), &job.mask, &mut record);
+    failures::add_machine_kind_and_step(world.run(), &mut record);
+    item_history::add(world.run(), &job.mask, &mut record);
     record.operations += world.unrecorded_operations();
 
     let used_files = [used::files_used_by_run(world, job), listings.mounted].concat();
-    record.evidence.extend(script::evidence::rows(world, &listings.releases, end.is_complete));
+    record.evidence.extend(phases::evidence::rows(world, &listings.releases, end.is_complete));
     if world.plan().scenario != harness::plan::vocabulary::HAND_WRITTEN && world.system().has_faults {
         record.evidence.extend(world.pairs().rows(world.system()));
     }
@@ -308,11 +308,11 @@ fn failure_notes(world: &mut World<'_>) -> RunNotes {
     let positions = 0..world.plan().steps.len();
     let now = world.stamp();
     RunNotes {
-        effective: positions.clone().filter(|position| world.core().took_effect(*position)).collect(),
-        targets: positions.filter_map(|position| Some((position, world.core().target_node(position)?))).collect(),
-        timings: world.core().step_timings().collect(),
-        has_lost_writes: world.core().journal.has_lost_writes(),
-        recovery: world.core().journal.recovery_cost(now),
+        effective: positions.clone().filter(|position| world.run().took_effect(*position)).collect(),
+        targets: positions.filter_map(|position| Some((position, world.run().target_node(position)?))).collect(),
+        timings: world.run().step_timings().collect(),
+        has_lost_writes: world.run().journal.has_lost_writes(),
+        recovery: world.run().journal.recovery_cost(now),
         function: world.servers().crashed_in().map(str::to_owned),
         delays: world.delays().count() + stall_totals.count,
         longest_delay_ns: world.delays().longest_ns().max(stall_totals.longest_ns),

@@ -14,11 +14,11 @@ use machine::cluster::{CodeFile, Entry};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Job, Observer, Purpose, RecordingOutcome, RunError,
-    core::{Phase, Stop},
-    ensure_variables_and_images,
+    Job, Observer, Purpose, RecordingOutcome, RunError, ensure_variables_and_images,
     observed::{outcome_after_setup, play_with_observer},
-    script, users,
+    phases,
+    state::{Phase, Stop},
+    users,
     world::World,
 };
 use crate::spec::Installed;
@@ -160,9 +160,9 @@ pub fn run_coverage_inside(plan: &Plan<Installed>, job: &Job) -> RunCoverage {
         world.count_function_entries(request.extra_file_patterns.clone(), (entries_max, None));
     }
     let played = if request.is_list_only || request.is_control {
-        script::run_through_fault_phase(&mut world, job.script_inputs(&options))
+        phases::run_through_fault_phase(&mut world, job.script_inputs(&options))
     } else {
-        script::run_all_phases(&mut world, job.script_inputs(&options))
+        phases::run_all_phases(&mut world, job.script_inputs(&options))
     };
 
     let has_failed = world.recorder().has_violation();
@@ -248,7 +248,7 @@ pub fn record_functions_inside(
 /// Groups the function entries of a finished recording run by function name. It keeps only the functions in files that
 /// already ran before the steps began, because every plan runs those files.
 fn recorded_functions(world: &mut World<'_>) -> BTreeMap<String, FunctionEntryTimes> {
-    let steps_began_ns = world.core().faults_began_ns();
+    let steps_began_ns = world.run().faults_began_ns();
     let mut startup_files = BTreeSet::new();
     let mut functions = BTreeMap::<String, FunctionEntryTimes>::new();
     for Entry { at_ns, file, function, owner, is_goroutine, .. } in world.cluster().counted_entries() {

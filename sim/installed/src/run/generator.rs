@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Cacheable, IsolatedRequest, Job, PROGRESS_WATCHER, Purpose, RunError, cache,
-    core::{Stop, fail},
-    parts::{assertions, commands::client_shell_program},
-    script::{self, SETUP_TIMEOUT},
+    components::{assertions, commands::client_shell_program},
+    phases::{self, SETUP_TIMEOUT},
+    state::{Stop, fail},
     users,
     world::{World, workload::WorkloadStates},
 };
@@ -70,7 +70,7 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Cacheable<Output> {
     cache::track_inputs(world.cluster());
 
     let command = GeneratorCommands::from_system(&plan.setup).learn;
-    let output = script::start_all(&mut world, &job.disks)
+    let output = phases::start_all(&mut world, &job.disks)
         .and_then(|()| run_command(&mut world, "learn", command, "", job.auxiliary_limit));
     let value = match output {
         Ok(output) => Ok(job.mask.hide(&job.mask.with_references(&output))),

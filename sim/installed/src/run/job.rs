@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     IsolatedRequest, PROGRESS_WATCHER, RunError, cache,
+    components::disks::PreparedDisks,
     controls::{expected_state, sweeps},
-    core::{self, Stop},
     counts, enter,
     final_disks::FinalDisks,
     jump_counter, once,
-    parts::disks::PreparedDisks,
-    script::ScriptInputs,
+    phases::ScriptInputs,
+    state::{self, Stop},
     test::{bytecode, compile, sharing, survey},
     workloads::{self, operations::ExpectedState, test::compile_error::CompileError},
     world::{World, workload::WorkloadStates},
@@ -238,7 +238,7 @@ impl Job {
         let (private_places, bytecode) = match (&self.private_places, &self.bytecode) {
             (Ok(places), Ok(bytecode)) => (places.clone(), bytecode.clone()),
             (Err(why), _) | (_, Err(why)) => {
-                return core::fail("machine", format!("the recording run of the test has no result: {why}"));
+                return state::fail("machine", format!("the recording run of the test has no result: {why}"));
             }
         };
         workload_states.add(bytecode);
@@ -264,7 +264,7 @@ impl Job {
         Ok(world)
     }
 
-    /// Returns the inputs for `script`, which takes the run through its phases: the initial disks, and the time at
+    /// Returns the inputs for `phases`, which takes the run through its phases: the initial disks, and the time at
     /// which to halt for a debugger.
     pub(super) fn script_inputs(&self, options: &RunOptions) -> ScriptInputs<'_> {
         ScriptInputs { disks: &self.disks, halt: options.stop_at_ns.map(Nanos) }

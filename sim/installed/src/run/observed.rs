@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Job, Observer, Purpose, RunError, cache,
-    core::{Phase, Stop},
     job::STANDSTILL_DIVISOR,
-    script, users,
+    phases,
+    state::{Phase, Stop},
+    users,
     world::World,
 };
 use crate::spec::Installed;
@@ -91,7 +92,7 @@ pub(super) fn play_with_observer<'a>(world: &mut World<'a>, job: &Job, observer:
     world.cluster().limits.standstill = Some(job.auxiliary_limit / STANDSTILL_DIVISOR);
     cache::track_inputs(world.cluster());
 
-    let played = script::run_through_fault_phase(world, job.script_inputs(&RunOptions::default()));
+    let played = phases::run_through_fault_phase(world, job.script_inputs(&RunOptions::default()));
     let failure = match played.and_then(|()| world.run_for(RECORDING_TAIL)) {
         Err(Stop::Failed(failure)) => Some(users::flag_root_refusal(world, failure)),
         _ => None,
@@ -108,7 +109,7 @@ pub(super) fn play_with_observer<'a>(world: &mut World<'a>, job: &Job, observer:
 pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measurement, RunError> {
     let options = RunOptions::default();
     let mut world = job.create_world(plan, &options)?;
-    let played = script::run_all_phases(&mut world, job.script_inputs(&options));
+    let played = phases::run_all_phases(&mut world, job.script_inputs(&options));
     // In a real search, a run that its faults end early costs CPU time too. So such a run is not an error when
     // measuring random plans.
     let may_end_early = matches!(job.purpose, Purpose::Count) && world.phase() >= Phase::Work;

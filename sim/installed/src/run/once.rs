@@ -26,12 +26,12 @@ use serde::{Deserialize, Serialize};
 use super::{
     IsolatedRequest,
     cache::{self, Cacheable, CachedRequest},
-    core::{CommandError, OutputTail, RunError, Stop, fail},
-    parts::{
+    components::{
         assertions, commands,
         disks::{PreparedDisk, PreparedDisks},
     },
-    script::SETUP_TIMEOUT,
+    phases::SETUP_TIMEOUT,
+    state::{CommandError, OutputTail, RunError, Stop, fail},
     users,
     world::{World, workload::WorkloadStates},
 };

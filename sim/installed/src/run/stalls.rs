@@ -77,7 +77,7 @@ pub(super) fn describe(world: &mut World<'_>) -> Stalls {
     let count = world.cluster().stall_totals().count;
     let stalls = if count <= DESCRIBED_STALLS_MAX { world.cluster().stalls() } else { Vec::new() };
     let describe_stall = |stall: cluster::Stall| StallDescription {
-        at_ns: stall.at_ns.saturating_sub(world.core().faults_began_ns()),
+        at_ns: stall.at_ns.saturating_sub(world.run().faults_began_ns()),
         lasting_ns: stall.lasting_ns,
         outlasted_ns: stall.outlasted_ns,
         machine: world.system().has_servers().then(|| world.machine_name(stall.host as usize)),

@@ -10,7 +10,7 @@ use harness::{
     text::counted,
 };
 
-use super::{controls::sweeps::SWEEP_STATES_ROW, parts::clients::OperationCounts, world::World};
+use super::{components::clients::OperationCounts, controls::sweeps::SWEEP_STATES_ROW, world::World};
 use crate::{
     check,
     spec::{
@@ -32,7 +32,7 @@ pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
 
     let tallies = world.recorder().tallies();
     rows.extend(tallies.into_iter().map(|tally| (Row::Checked(tally.check.to_string()), tally.reached)));
-    rows.extend(world.core().excuse_and_gap_counts().iter().map(|(row, count)| (row.clone(), *count)));
+    rows.extend(world.run().excuse_and_gap_counts().iter().map(|(row, count)| (row.clone(), *count)));
     rows.extend(world.assertions().rows());
     rows.extend(world.faults().lone_holds().map(|position| (Row::HeldAlone(position + 1), 1)));
 

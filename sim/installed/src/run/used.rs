@@ -13,8 +13,10 @@ use harness::{Outcome, Plan, RunOptions, System as _, plan::Nanos, pool::auxilia
 use machine::{HERE, disk::Image, kernel::delays::GROUPINGS};
 use serde::{Deserialize, Serialize};
 
-pub use super::core::StepTiming;
-use super::{Job, Purpose, controls::sweeps, core::Stop, script, stalls::Stalls, users, workloads::test, world::World};
+pub use super::state::StepTiming;
+use super::{
+    Job, Purpose, controls::sweeps, phases, stalls::Stalls, state::Stop, users, workloads::test, world::World,
+};
 use crate::spec::{Installed, SystemFile, container::MountSource, knobs, project_files};
 
 /// The machines' disks at the end of a failing run. It is saved as JSON, so that the `open` command can show them.
@@ -151,7 +153,7 @@ pub fn list_files_inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String
     let mounted = mounted_files(&plan.setup);
     let Ok(mut world) = job.create_world(plan, &options) else { return Some(mounted) };
 
-    if let Err(Stop::Failed(failure)) = script::run_through_fault_phase(&mut world, job.script_inputs(&options))
+    if let Err(Stop::Failed(failure)) = phases::run_through_fault_phase(&mut world, job.script_inputs(&options))
         && users::flag_root_refusal(&world, failure.clone()).check == users::NEEDS_USER
     {
         return None;

@@ -51,8 +51,7 @@ use machine::{
 
 use self::workload::WorkloadStates;
 use super::{
-    core::{BACKGROUND_POLL_INTERVAL, CommandError, Core, Phase, Stop, Task, fail},
-    parts::{
+    components::{
         addresses::Addresses,
         admin_attempts::AdminAttempts,
         assertions::Assertions,
@@ -73,6 +72,7 @@ use super::{
         sweep::Sweep,
         traffic::Traffic,
     },
+    state::{BACKGROUND_POLL_INTERVAL, CommandError, Phase, RunState, Stop, Task, fail},
 };
 use crate::spec::{
     Installed, SystemFile, defects::SYNCS_DO_NOTHING, knobs, machines::Machines, project_files, secrets::Mask,
@@ -113,7 +113,7 @@ const TEST_PREEMPTION_INTERVALS: [u64; 4] = [0, 2, 8, 64];
 /// A `host` parameter is the index of any simulated machine. A `node` is the index of a machine that runs a server.
 pub struct World<'a> {
     /// The simulated cluster, the event recorder and the scheduled tasks.
-    core: Core<'a>,
+    run: RunState<'a>,
     /// Every program that the run started, with its owner, output and exit status.
     programs: Programs,
     logs: Logs,
@@ -172,20 +172,20 @@ impl<'a> World<'a> {
         }
         cluster.limits.space = Some(machines.system.limits.disk_space.0);
 
-        let mut core = Core::new(machines, cluster, options)?;
-        core.show_phase();
+        let mut run = RunState::new(machines, cluster, options)?;
+        run.show_phase();
         for gap in gaps {
-            core.record_gap(gap);
+            run.record_gap(gap);
         }
 
         Ok(Self {
             programs: Programs::new(containers),
-            servers: Servers::new(core.system.nodes.len()),
-            function_entries: FunctionWatcher::new(&mut core),
-            calls: CallWatcher::new(&core),
+            servers: Servers::new(run.system.nodes.len()),
+            function_entries: FunctionWatcher::new(&mut run),
+            calls: CallWatcher::new(&run),
             pairs: PairCoverage::default(),
-            delays: Delays::new(&mut core),
-            sweep: Sweep::new(&core),
+            delays: Delays::new(&mut run),
+            sweep: Sweep::new(&run),
             computations: Computations::default(),
             calls_max: None,
             has_slow_clock: false,
@@ -202,7 +202,7 @@ impl<'a> World<'a> {
             withheld: Vec::new(),
             enter_session: None,
             states,
-            core,
+            run,
         })
     }
 
@@ -212,48 +212,48 @@ impl<'a> World<'a> {
     /// It returns [`Stop::Violated`] as soon as a checker has reported a violation, even if `until_ns` has passed.
     pub fn run_until(&mut self, until_ns: u64, is_done: &dyn Fn(&Self) -> bool) -> Result<(), Stop> {
         loop {
-            while let Some(task) = self.core.take_due() {
+            while let Some(task) = self.run.take_due() {
                 self.execute_task(task)?;
             }
 
             // The user of `reenact enter` may keep working on the machines after the run has failed.
             let is_entered_after_run = self.enter_session.as_ref().is_some_and(|session| session.has_run_ended);
-            if self.core.recorder.has_violation() && !is_entered_after_run {
+            if self.run.recorder.has_violation() && !is_entered_after_run {
                 return Err(Stop::Violated);
             }
             // A recording run ends when it has used up its budget of system calls.
-            if let Some(calls_max) = self.core.observer.as_ref().map(|observer| observer.system_calls_max)
-                && self.core.stamp().step > calls_max
+            if let Some(calls_max) = self.run.observer.as_ref().map(|observer| observer.system_calls_max)
+                && self.run.stamp().step > calls_max
             {
                 return Err(Stop::ObserverDone);
             }
-            if self.calls_max.is_some_and(|calls_max| self.core.stamp().step > calls_max) {
-                return super::core::fail("machine", "the experiment costs far more than the failing run".to_owned());
+            if self.calls_max.is_some_and(|calls_max| self.run.stamp().step > calls_max) {
+                return super::state::fail("machine", "the experiment costs far more than the failing run".to_owned());
             }
-            if self.core.now_ns() >= until_ns || is_done(self) {
+            if self.run.now_ns() >= until_ns || is_done(self) {
                 return Ok(());
             }
 
             let session_due_ns = enter::poll(self);
-            let next_task_ns = self.core.tasks().next().map_or(until_ns, |(at_ns, _)| at_ns);
+            let next_task_ns = self.run.tasks().next().map_or(until_ns, |(at_ns, _)| at_ns);
             let mut poll_interval =
                 if self.needs_frequent_polling() { BACKGROUND_POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
             if self.has_slow_clock {
                 // Only sleep may be skipped, because a busy loop would exceed `calls_max` unnoticed.
-                let skipped_ns = self.core.cluster.idle_time_ns().min(self.core.now_ns() / SLOW_CLOCK_POLL_DIVISOR);
+                let skipped_ns = self.run.cluster.idle_time_ns().min(self.run.now_ns() / SLOW_CLOCK_POLL_DIVISOR);
                 poll_interval = Nanos(skipped_ns + BACKGROUND_POLL_INTERVAL.0);
             }
 
-            dispatch::subscribe(&mut self.core);
-            self.function_entries.watch(&mut self.core);
-            self.calls.watch(&mut self.core);
+            dispatch::subscribe(&mut self.run);
+            self.function_entries.watch(&mut self.run);
+            self.calls.watch(&mut self.run);
 
-            let next_poll_ns = self.core.deadline_after(poll_interval);
+            let next_poll_ns = self.run.deadline_after(poll_interval);
             let wake_ns = until_ns.min(next_task_ns).min(session_due_ns).min(next_poll_ns);
             let is_stopping = self.servers.is_any_stopping();
-            self.core.cluster.go_on(wake_ns)?;
+            self.run.cluster.go_on(wake_ns)?;
             dispatch::dispatch_all(self)?;
-            self.computations.poll(&mut self.core, is_stopping)?;
+            self.computations.poll(&mut self.run, is_stopping)?;
         }
     }
 
@@ -264,13 +264,13 @@ impl<'a> World<'a> {
 
     /// Hides these secrets in fingerprints, and in the log that the user asked for.
     pub fn set_mask(&mut self, mask: Mask) {
-        self.core.mask = mask;
+        self.run.mask = mask;
     }
 
     /// Makes the clocks of the machine `host` run `factor` times slower.
     pub fn slow_down_clock(&mut self, host: machine::cluster::HostId, factor: u64) {
         self.has_slow_clock = true;
-        self.core.cluster.slow_down_clock(host, factor);
+        self.run.cluster.slow_down_clock(host, factor);
     }
 
     /// Returns the part that tracks the long computations that were cut short by a kill.
@@ -281,12 +281,12 @@ impl<'a> World<'a> {
     /// Whether the event loop must poll at short intervals, because it could miss a change that does not wake it.
     /// Examples are a new line in a log file, a newly opened port, and the exit of a background process.
     fn needs_frequent_polling(&mut self) -> bool {
-        let now_ns = self.core.now_ns();
-        let system = self.core.system;
-        let awaits_ready = !system.operator.invariants.is_empty() || self.core.recorder.is_waiting_for("ready", now_ns);
+        let now_ns = self.run.now_ns();
+        let system = self.run.system;
+        let awaits_ready = !system.operator.invariants.is_empty() || self.run.recorder.is_waiting_for("ready", now_ns);
         system.nodes.iter().any(|node| !node.logs.is_empty())
             || self.faults.throttle_needs_polling()
-            || self.core.phase() != Phase::Work
+            || self.run.phase() != Phase::Work
             || self.servers.need_polling(awaits_ready)
     }
 
@@ -294,8 +294,8 @@ impl<'a> World<'a> {
     fn execute_task(&mut self, task: Task) -> Result<(), Stop> {
         match task {
             Task::Step(position) => steps::execute(self, position)?,
-            Task::AwaitTimeout(position) => steps::time_out_await(&self.core, position),
-            Task::EndFault(position) => self.faults.end(&mut self.core, position),
+            Task::AwaitTimeout(position) => steps::time_out_await(&self.run, position),
+            Task::EndFault(position) => self.faults.end(&mut self.run, position),
             Task::ClearFailpoint(node) => failpoints::clear(self, node),
             Task::StartServer(node) => {
                 self.start_server(node)?;
@@ -307,14 +307,14 @@ impl<'a> World<'a> {
             }
             Task::QueryInvariant(invariant) => {
                 // The task is periodic, so schedule its next occurrence.
-                self.core.schedule(self.core.system.operator.invariants[invariant].every, task);
+                self.run.schedule(self.run.system.operator.invariants[invariant].every, task);
                 let (queries, mut context) = self.queries_with_context();
                 queries.start_queries(&mut context, invariant, None)?;
             }
             Task::ResumeClients => self.set_clients_paused(self.operator.keeps_clients_paused()),
             Task::WakeWorkload(name) => self.workload(name).wake(self)?,
             Task::Heal => steps::end_fault_phase(self)?,
-            Task::Halt => halt(self.core.now_ns() - self.core.faults_began_ns()),
+            Task::Halt => halt(self.run.now_ns() - self.run.faults_began_ns()),
         }
         Ok(())
     }
@@ -322,7 +322,7 @@ impl<'a> World<'a> {
     /// Runs the simulation for `duration`. With a duration of zero, it only executes the tasks that are due, and stops
     /// the run if a checker has reported a violation.
     pub fn run_for(&mut self, duration: Nanos) -> Result<(), Stop> {
-        let until_ns = self.core.deadline_after(duration);
+        let until_ns = self.run.deadline_after(duration);
         self.run_until(until_ns, &|_| false)
     }
 
@@ -334,7 +334,7 @@ impl<'a> World<'a> {
         &mut self,
         attempt: impl FnMut(&mut Self, bool) -> Result<Result<T, E>, Stop>,
     ) -> Result<Result<T, E>, Stop> {
-        self.retry_for(self.core.system.limits.recovery, attempt)
+        self.retry_for(self.run.system.limits.recovery, attempt)
     }
 
     /// Calls `attempt` with exponential backoff until it succeeds, or until `timeout` expires. Returns the result of
@@ -347,13 +347,13 @@ impl<'a> World<'a> {
         timeout: Nanos,
         mut attempt: impl FnMut(&mut Self, bool) -> Result<Result<T, E>, Stop>,
     ) -> Result<Result<T, E>, Stop> {
-        let deadline_ns = self.core.deadline_after(timeout);
+        let deadline_ns = self.run.deadline_after(timeout);
         let delay_max_ns = FIRST_RETRY_DELAY.0.max(timeout.0 / RETRY_DELAY_DIVISOR);
         let mut delay_ns = FIRST_RETRY_DELAY.0;
         loop {
-            let is_late = self.core.deadline_after(Nanos(timeout.0 / 2)) >= deadline_ns;
+            let is_late = self.run.deadline_after(Nanos(timeout.0 / 2)) >= deadline_ns;
             let result = attempt(self, is_late)?;
-            let remaining_ns = deadline_ns.saturating_sub(self.core.now_ns());
+            let remaining_ns = deadline_ns.saturating_sub(self.run.now_ns());
             if result.is_ok() || (remaining_ns == 0 && is_late) {
                 return Ok(result);
             }
@@ -371,14 +371,14 @@ impl<'a> World<'a> {
         program: &Program,
         timeout: Nanos,
     ) -> Result<Result<String, CommandError>, Stop> {
-        let id = self.programs.spawn(&mut self.core, host, Owner::Harness, program)?;
+        let id = self.programs.spawn(&mut self.run, host, Owner::Harness, program)?;
         self.wait_for_command(id, timeout)
     }
 
     /// Waits for a command that was started with [`Owner::Harness`] to exit, and returns its standard output. The
     /// command is killed after `timeout`.
     pub fn wait_for_command(&mut self, id: ProgramId, timeout: Nanos) -> Result<Result<String, CommandError>, Stop> {
-        let deadline_ns = self.core.deadline_after(timeout);
+        let deadline_ns = self.run.deadline_after(timeout);
         self.run_until(deadline_ns, &|world| world.programs.has_exited(id))?;
         self.take_command_result(id, timeout)
     }
@@ -386,7 +386,7 @@ impl<'a> World<'a> {
     /// Handles a line that a program sent through an assertion SDK, such as that of Antithesis. The line may declare an
     /// assertion, or report that it held or failed.
     fn handle_sdk_line(&mut self, host: usize, line: &str) -> Result<(), Stop> {
-        self.assertions.handle_line(&mut self.core, (&self.logs, &mut self.faults), host, line)
+        self.assertions.handle_line(&mut self.run, (&self.logs, &mut self.faults), host, line)
     }
 
     /// Processes the last line of every program's output and log file, even if it lacks a newline. Call this at the end
@@ -396,7 +396,7 @@ impl<'a> World<'a> {
             dispatch::flush_output(self, program)?;
         }
         let includes_partial_lines = true;
-        self.logs.poll_files(&mut self.core, includes_partial_lines)
+        self.logs.poll_files(&mut self.run, includes_partial_lines)
     }
 
     /// Whether the system is undisturbed, so that client operations are expected to succeed: no fault is active, no
@@ -404,19 +404,19 @@ impl<'a> World<'a> {
     fn is_calm(&self) -> bool {
         !self.faults.any_active()
             && !self.operator.is_in_procedure()
-            && self.core.machines.members().into_iter().all(|node| self.servers.is_serving(node))
+            && self.run.machines.members().into_iter().all(|node| self.servers.is_serving(node))
     }
 
     /// Borrows the servers together with the other parts that their methods need.
     fn servers_with_context(&mut self) -> (&mut Servers, servers::ExitContext<'_, 'a>) {
-        let Self { core, programs, logs, faults, servers, .. } = self;
-        (servers, servers::ExitContext { core, programs, logs, faults })
+        let Self { run, programs, logs, faults, servers, .. } = self;
+        (servers, servers::ExitContext { run, programs, logs, faults })
     }
 
     /// Borrows the background queries of invariants together with the other parts that their methods need.
     fn queries_with_context(&mut self) -> (&mut InvariantQueries, invariants::InvariantContext<'_, 'a>) {
-        let Self { core, programs, servers, operator, invariant_queries, .. } = self;
-        (invariant_queries, invariants::InvariantContext { core, programs, servers, operator })
+        let Self { run, programs, servers, operator, invariant_queries, .. } = self;
+        (invariant_queries, invariants::InvariantContext { run, programs, servers, operator })
     }
 }
 

@@ -13,7 +13,7 @@ use harness::{
 };
 
 use crate::{
-    run::{core::SuspectedMistake, parts::servers::ADMIN_WORKS},
+    run::{components::servers::ADMIN_WORKS, state::SuspectedMistake},
     spec::{
         Installed, knobs,
         steps::{Action, StepKind, Target},

@@ -18,7 +18,7 @@ use crate::spec::{
     terms::CoverageGap,
 };
 
-pub use crate::run::parts::sweep::SweptPowerLoss;
+pub use crate::run::components::sweep::SweptPowerLoss;
 
 /// The name of the counter, in a run's result, of the power losses that `sweep` steps tried and the system recovered
 /// from.

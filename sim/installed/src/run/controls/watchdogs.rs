@@ -8,11 +8,11 @@
 use harness::{Plan, plan::Nanos};
 
 use crate::{
-    run::parts::faults::WATCHDOG_THRESHOLD,
+    run::components::faults::WATCHDOG_THRESHOLD,
     spec::{Installed, steps::Action},
 };
 
-pub use crate::run::parts::servers::ExitDuringHold;
+pub use crate::run::components::servers::ExitDuringHold;
 
 /// The maximum number of different exits that one run may attribute to a server's own watchdog, which fires while a
 /// step suspends a thread. Any further exit is a failure.

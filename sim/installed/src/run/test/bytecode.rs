@@ -11,7 +11,7 @@ use machine::Bytecode;
 
 use super::sharing::{RecordingError, record_once};
 use crate::{
-    run::{Job, Purpose, RunError, script, workloads},
+    run::{Job, Purpose, RunError, phases, workloads},
     spec::{Installed, SystemFile, knobs, test},
 };
 
@@ -43,7 +43,7 @@ pub fn record_inside(plan: &Plan<Installed>, job: &Job) -> ! {
     let mut response = Some(Bytecode::default());
     // If the machine cannot be created, or the test fails, the plan's own run reports the reason.
     if let Ok(mut world) = job.create_world(plan, &options) {
-        let _ = script::run_all_phases(&mut world, job.script_inputs(&options));
+        let _ = phases::run_all_phases(&mut world, job.script_inputs(&options));
         let is_in_time = world.cluster().limits.deadline.is_none_or(|deadline| Instant::now() < deadline);
         response = is_in_time.then(|| workloads::test::bytecode(&mut world));
     }

@@ -37,7 +37,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use self::recorder::{RECORDER_NAME, RecordedCall};
 use crate::{
     run::{
-        core::{IoError, WithPath as _},
+        state::{IoError, WithPath as _},
         workloads::test::compile_error::{BuildError, CompileError},
     },
     runners::{BuildTool, Runner, Selector, TestCommands, TestPart},

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::compile::invocation_id;
 use crate::{
-    run::{Job, Purpose, RunError, cache, script},
+    run::{Job, Purpose, RunError, cache, phases},
     spec::{Installed, knobs},
 };
 
@@ -107,7 +107,7 @@ pub fn record_inside(plan: &Plan<Installed>, job: &Job) -> Option<PrivateStallPo
     let Ok(mut world) = job.create_world(plan, &options) else { return Some(PrivateStallPoints::default()) };
     world.cluster().record_memory_sharing();
     // The outcome does not matter: the test may fail, and a long one is stopped once enough has been recorded.
-    let _ = script::run_all_phases(&mut world, job.script_inputs(&options));
+    let _ = phases::run_all_phases(&mut world, job.script_inputs(&options));
 
     let has_timed_out = world.cluster().limits.deadline.is_some_and(|deadline| Instant::now() >= deadline);
     if has_timed_out { None } else { Some(world.cluster().private_stall_points()) }

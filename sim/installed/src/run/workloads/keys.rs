@@ -47,8 +47,8 @@ use crate::{
     check::{evidence::KEY_WORKLOAD, ledger::Contents},
     facts::{Fact, excuse::RetainedData},
     run::{
-        core::{CommandError, Stop},
-        parts::programs::ClientId,
+        components::programs::ClientId,
+        state::{CommandError, Stop},
         world::{
             WHOLE_SYSTEM, World,
             data::{Comparison, ComparisonPurpose, DataAccess},
@@ -115,7 +115,7 @@ impl Workload for KeysWorkload {
             Stage::Work => {
                 let (state, context) = world.state_with_context::<KeyClients>();
                 for client in state.indices() {
-                    state.send_orders(context.core, context.clients, client)?;
+                    state.send_orders(context.run, context.clients, client)?;
                 }
             }
             Stage::Ready => recovery::wait_for_clients(world)?,
@@ -150,14 +150,14 @@ impl Workload for KeysWorkload {
     fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
         let (state, context) = world.state_with_context::<KeyClients>();
         let client = context.programs.client_position(printed.program);
-        state.handle_line(context.core, context.clients, client, printed)
+        state.handle_line(context.run, context.clients, client, printed)
     }
 
     fn on_exit(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        let has_talked_since_first_fault = world.faults().clients_sent_since_first_fault(world.core());
+        let has_talked_since_first_fault = world.faults().clients_sent_since_first_fault(world.run());
         world.note_test_activity(has_talked_since_first_fault);
         let (state, context) = world.state_with_context::<KeyClients>();
-        state.handle_exit(context.core, context.clients, context.programs.client_position(program), status)
+        state.handle_exit(context.run, context.clients, context.programs.client_position(program), status)
     }
 
     fn on_notification(&self, world: &mut World<'_>, notification: Notification<'_>) {

@@ -24,7 +24,7 @@ use self::state::StateTracker;
 use super::{WorkloadKind, include_if};
 use crate::{
     run::{
-        core::Stop,
+        state::Stop,
         world::{
             World,
             workload::{Notification, Stage, Status, Workload, WorkloadStates},
@@ -106,12 +106,12 @@ impl Workload for OperationsWorkload {
     fn on_notification(&self, world: &mut World<'_>, notification: Notification<'_>) {
         let (tracker, context) = world.state_with_context::<StateTracker>();
         match notification {
-            Notification::Admin(admin) => tracker.record_admin_start(context.core, admin),
+            Notification::Admin(admin) => tracker.record_admin_start(context.run, admin),
             // The lines of all shards are compared together, and must survive even if one shard loses its disk.
-            Notification::EmptyDisk(node) if context.core.system.nodes[node].stores != StoredData::Part => {
+            Notification::EmptyDisk(node) if context.run.system.nodes[node].stores != StoredData::Part => {
                 tracker.record_wiped_disk(node)
             }
-            Notification::Loss { has_copy: false, unstated_in } => tracker.allow_total_loss(context.core, unstated_in),
+            Notification::Loss { has_copy: false, unstated_in } => tracker.allow_total_loss(context.run, unstated_in),
             _ => {}
         }
     }

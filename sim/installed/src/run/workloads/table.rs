@@ -35,9 +35,9 @@ use self::state::WorkerPool;
 use super::{WorkloadKind, include_if};
 use crate::{
     run::{
-        core::Stop,
-        parts::programs::ClientId,
-        script::recovery::remove_unresponsive_damaged_nodes,
+        components::programs::ClientId,
+        phases::recovery::remove_unresponsive_damaged_nodes,
+        state::Stop,
         world::{
             World,
             data::DataAccess,

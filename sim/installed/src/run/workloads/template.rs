@@ -28,8 +28,8 @@ use super::{WorkloadKind, include_if};
 use crate::{
     check::evidence::ObligationStatus::Against,
     run::{
-        core::Stop,
-        script::evidence,
+        phases::evidence,
+        state::Stop,
         world::{
             World,
             workload::{Notification, OutputLine, Stage, Status, Workload},
@@ -186,7 +186,7 @@ fn finish_template(world: &mut World<'_>) -> Result<(), Stop> {
     }
 
     let (runner, context) = world.state_with_context::<TemplateRunner>();
-    runner.kill_all(context.core);
+    runner.kill_all(context.run);
     if let Some(command) = last_command {
         run_to_completion(world, command)?;
     }
@@ -208,7 +208,7 @@ fn have_all_commands_exited(world: &World<'_>) -> bool {
 /// exceeds [`COMMAND_TIMEOUT`], that is a violation.
 fn run_to_completion(world: &mut World<'_>, command: TemplateCommand) -> Result<(), Stop> {
     if !world.servers().is_running(command.node) {
-        return fail_exited_machine(world.core(), command.node, &command.name);
+        return fail_exited_machine(world.run(), command.node, &command.name);
     }
     let (runner, mut context) = world.state_with_context::<TemplateRunner>();
     runner.start(&mut context, command.clone())?;

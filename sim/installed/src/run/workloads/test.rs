@@ -31,8 +31,8 @@ use super::{WorkloadKind, include_if};
 use crate::{
     check::TEST_CASES,
     run::{
-        core::{Stop, fail},
-        parts::{clients::any_client_contacted, programs::Owner},
+        components::{clients::any_client_contacted, programs::Owner},
+        state::{Stop, fail},
         world::{
             World,
             workload::{Notification, OutputLine, Stage, Status, Workload, WorkloadStates},
@@ -122,10 +122,10 @@ impl Workload for TestWorkload {
     fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
         let (_, host) = world.programs().owner_and_host(printed.program);
         let (test_run, context) = world.state_with_context::<TestRun>();
-        test_run.follow_processes(context.core);
+        test_run.follow_processes(context.run);
         let log_lines = test_run.handle_line(printed.program, printed.line, printed.at_ns);
-        if test_run.take_case_boundary() && context.core.system.standalone_test().is_some() {
-            context.core.cluster.add_case_boundary(printed.at_ns);
+        if test_run.take_case_boundary() && context.run.system.standalone_test().is_some() {
+            context.run.cluster.add_case_boundary(printed.at_ns);
         }
         for line in &log_lines {
             world.append_to_log(host, line, printed.at_ns)?;
@@ -164,7 +164,7 @@ impl Workload for TestWorkload {
     /// where the test's copy of the project is.
     fn used_files(&self, world: &mut World<'_>) -> Vec<String> {
         let (test_run, context) = world.state_with_context::<TestRun>();
-        test_run.environment().used_files(context.core)
+        test_run.environment().used_files(context.run)
     }
 
     fn enter_command(&self, world: &World<'_>, host: usize, line: &str) -> Option<(Program, u32)> {
@@ -187,7 +187,7 @@ pub fn timed_files(world: &mut World<'_>) -> Vec<String> {
         return Vec::new();
     }
     let (test_run, context) = world.state_with_context::<TestRun>();
-    test_run.environment().timed_files(context.core)
+    test_run.environment().timed_files(context.run)
 }
 
 /// Returns the modules that Python has compiled in a standalone test's copy of the project.
@@ -209,7 +209,7 @@ fn run_test_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
     world.forget_contacts();
     run_test(world, host)?;
 
-    if !world.machines().nodes().any(|node| any_client_contacted(world.core(), node)) {
+    if !world.machines().nodes().any(|node| any_client_contacted(world.run(), node)) {
         let remedy = "give it the names of the machines in place of `localhost`, for example with `--env`";
         return fail("client-works", format!("the test never talked to a machine, so it proves nothing; {remedy}"));
     }
@@ -232,7 +232,7 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let progress = format!("seed {} is in the test", world.plan().seed);
     world.cluster().set_phase(&progress);
     let (test_run, context) = world.state_with_context::<TestRun>();
-    test_run.prepare_machine(context.core, host, &commands)?;
+    test_run.prepare_machine(context.run, host, &commands)?;
     if world.find_state::<OnlyImports>().is_some() {
         return run_until_first_case(world, host, &commands);
     }
@@ -244,7 +244,7 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let has_finished = run_programs(world, host, &commands, Nanos(config.timeout.0.saturating_mul(slowdown)))?;
     world.flush_partial_lines()?;
     let (test_run, context) = world.state_with_context::<TestRun>();
-    test_run.collect_results(context.core, context.programs, host);
+    test_run.collect_results(context.run, context.programs, host);
     if !has_finished {
         stacks::collect_stacks(world, host)?;
     }
@@ -303,7 +303,7 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, tim
             }
         }
         let (test_run, context) = world.state_with_context::<TestRun>();
-        test_run.follow_processes(context.core);
+        test_run.follow_processes(context.run);
         // A suite that still starts new cases does not hang.
         let case_deadline_ns = world.cluster().last_case_start_ns().saturating_add(timeout.0);
         deadline_ns = deadline_ns.map(|deadline_ns: u64| deadline_ns.max(case_deadline_ns));

@@ -1,6 +1,6 @@
 //! Accessors for the private fields of [`World`].
 //!
-//! The script and the workloads can read the core and the parts, but change them only through `actions`, `phases` and
+//! The script and the workloads can read the run's state and the parts, but change them only through `actions`, `phases` and
 //! `records`. The exceptions are the cluster, the obligation tracker (which records what the run exercised), and the
 //! operator (the queue of plan steps that the script executes).
 
@@ -17,83 +17,83 @@ use crate::{
     check::evidence::ObligationTracker,
     facts::Fact,
     run::{
-        core::{Core, Phase},
-        parts::{
+        components::{
             assertions::Assertions, clients::Clients, delays::Delays, faults::Faults, invariants::InvariantQueries,
             logs::Logs, operator::Operator, pairs::PairCoverage, programs::Programs, servers::Servers, sweep::Sweep,
         },
+        state::{Phase, RunState},
     },
     spec::{Installed, SystemFile, machines::Machines},
 };
 
-/// The core, and shortcuts to its most used members.
+/// The run's state, and shortcuts to its most used members.
 impl<'a> World<'a> {
     /// The state that all parts share: the cluster, the event recorder and the scheduled tasks.
-    pub fn core(&self) -> &Core<'a> {
-        &self.core
+    pub fn run(&self) -> &RunState<'a> {
+        &self.run
     }
 
     pub fn plan(&self) -> &'a Plan<Installed> {
-        self.core.plan
+        self.run.plan
     }
 
     pub fn system(&self) -> &'a SystemFile {
-        self.core.system
+        self.run.system
     }
 
     /// The names and indices of the simulated machines, and which nodes currently belong to the system.
     pub fn machines(&self) -> &Machines<'a> {
-        &self.core.machines
+        &self.run.machines
     }
 
     /// The event recorder, which passes each event to the checkers and to the plan steps that wait for it.
     pub fn recorder(&self) -> &EventRecorder<Installed> {
-        &self.core.recorder
+        &self.run.recorder
     }
 
     /// The simulator itself: the machines with their processes and disks, and the network between them.
     pub fn cluster(&mut self) -> &mut Cluster {
-        &mut self.core.cluster
+        &mut self.run.cluster
     }
 
     /// Tracks which obligations this run has met. An obligation is something in the system file, such as an admin
     /// command or an invariant, that at least one run must exercise before a pass counts.
     pub fn obligations(&mut self) -> &mut ObligationTracker {
-        &mut self.core.obligations
+        &mut self.run.obligations
     }
 
     pub fn phase(&self) -> Phase {
-        self.core.phase()
+        self.run.phase()
     }
 
     /// The current simulated time.
     pub fn now_ns(&mut self) -> u64 {
-        self.core.now_ns()
+        self.run.now_ns()
     }
 
     /// The number of system calls so far, and the current simulated time.
     pub fn stamp(&mut self) -> Stamp {
-        self.core.stamp()
+        self.run.stamp()
     }
 
     /// Returns the current simulated time plus `duration`, in nanoseconds.
     pub fn deadline_after(&mut self, duration: Nanos) -> u64 {
-        self.core.deadline_after(duration)
+        self.run.deadline_after(duration)
     }
 
     /// Returns the hostname of the simulated machine with this index, such as `db-1`.
     pub fn machine_name(&self, host: usize) -> String {
-        self.core.machine_name(host)
+        self.run.machine_name(host)
     }
 
     /// Records an event about a machine, for the checkers and for the plan steps that wait for it.
     pub fn record_fact(&mut self, host: usize, fact: Fact) {
-        self.core.record_fact(host, fact);
+        self.run.record_fact(host, fact);
     }
 
     /// Records something that this run could not check. The summary lists it under `not checked`.
     pub fn record_gap(&mut self, gap: impl Into<Term>) {
-        self.core.record_gap(gap);
+        self.run.record_gap(gap);
     }
 }
 

@@ -18,8 +18,7 @@ use super::{World, enter::EnterSession, workload::Notification};
 use crate::{
     facts::excuse::ExcuseReason,
     run::{
-        core::{BACKGROUND_POLL_INTERVAL, CommandError, Observer, Phase, Stop, Task},
-        parts::{
+        components::{
             admin_attempts::Attempt,
             delays,
             disks::{self, PreparedDisks},
@@ -28,6 +27,7 @@ use crate::{
             servers::NotReady,
             sweep::SweepSnapshot,
         },
+        state::{BACKGROUND_POLL_INTERVAL, CommandError, Observer, Phase, Stop, Task},
     },
     spec::{
         operator::{Command, DEFAULT_QUERY_INTERVAL},
@@ -42,18 +42,18 @@ impl World<'_> {
     /// With `rolling = false`, two releases must never run together. The start is then postponed until every server
     /// that has to change its release has stopped.
     pub fn start_server(&mut self, node: usize) -> Result<(), Stop> {
-        let core = &self.core;
+        let run = &self.run;
         let servers = &self.servers;
         let is_outdated =
-            |other: usize| servers.is_running(other) && core.is_upgraded(other) != servers.wants_upgrade(other);
-        if !core.system.is_rolling && !servers.is_running(node) && core.machines.nodes().any(is_outdated) {
-            self.core.schedule(BACKGROUND_POLL_INTERVAL, Task::StartServer(node));
+            |other: usize| servers.is_running(other) && run.is_upgraded(other) != servers.wants_upgrade(other);
+        if !run.system.is_rolling && !servers.is_running(node) && run.machines.nodes().any(is_outdated) {
+            self.run.schedule(BACKGROUND_POLL_INTERVAL, Task::StartServer(node));
             return Ok(());
         }
-        let earlier_starts = self.core.start_count(node);
+        let earlier_starts = self.run.start_count(node);
         let failpoint_step = self.faults.failpoint_step(node);
-        self.servers.start(&mut self.core, &mut self.programs, &mut self.logs, node, failpoint_step)?;
-        if self.core.start_count(node) > earlier_starts {
+        self.servers.start(&mut self.run, &mut self.programs, &mut self.logs, node, failpoint_step)?;
+        if self.run.start_count(node) > earlier_starts {
             super::failpoints::await_first_hit(self, node);
         }
         Ok(())
@@ -61,15 +61,15 @@ impl World<'_> {
 
     /// Kills all processes on a node. It does not schedule a restart.
     pub fn kill_server(&mut self, node: usize) -> Result<(), Stop> {
-        self.logs.read_files_before_exit(&mut self.core, node)?;
-        self.servers.kill(&mut self.core, node, Exit::Killed);
+        self.logs.read_files_before_exit(&mut self.run, node)?;
+        self.servers.kill(&mut self.run, node, Exit::Killed);
         Ok(())
     }
 
     /// Signals a node's server to shut down cleanly. It restarts `downtime` after its exit. Returns false if it is not
     /// running, or is already stopping.
     pub fn stop_server(&mut self, node: usize, downtime: Nanos) -> bool {
-        self.servers.ask_to_stop(&mut self.core, &mut self.programs, node, downtime)
+        self.servers.ask_to_stop(&mut self.run, &mut self.programs, node, downtime)
     }
 
     /// Sets whether an admin procedure, such as a restore, keeps a node's server down. While `is_held` is set, nothing
@@ -94,19 +94,19 @@ impl World<'_> {
     pub fn power_off_spare(&mut self, node: usize) -> Result<(), Stop> {
         // `DiskModel::Kill` keeps all unsynced writes, so there is no choice of which ones survive.
         let survivor_choice = 0;
-        self.servers.cut_power(&mut self.core, node, (DiskModel::Kill, survivor_choice))?;
+        self.servers.cut_power(&mut self.run, node, (DiskModel::Kill, survivor_choice))?;
         Ok(())
     }
 
     /// Removes a node and its disk from the system, for an admin procedure's `lose` step.
     pub fn lose_node(&mut self, node: usize) -> Result<(), Stop> {
-        self.logs.read_files_before_exit(&mut self.core, node)?;
-        self.servers.lose_node(&mut self.core, node)
+        self.logs.read_files_before_exit(&mut self.run, node)?;
+        self.servers.lose_node(&mut self.run, node)
     }
 
     /// Removes a node with a corrupted file from the system. Stops the run if it was the last node that stored data.
     pub fn abandon_damaged_node(&mut self, node: usize) -> Result<(), Stop> {
-        self.servers.abandon_damaged_node(&mut self.core, node)
+        self.servers.abandon_damaged_node(&mut self.run, node)
     }
 
     /// Calls `replace` to swap the disk of a stopped node. It first reads the node's log files to their end, and
@@ -117,25 +117,25 @@ impl World<'_> {
         replace: impl FnOnce(&mut Cluster) -> Result<(), MachineError>,
     ) -> Result<(), Stop> {
         let includes_partial_lines = true;
-        self.logs.read_files(&mut self.core, node, includes_partial_lines)?;
-        replace(&mut self.core.cluster)?;
-        self.logs.reopen_files(&self.core, node);
+        self.logs.read_files(&mut self.run, node, includes_partial_lines)?;
+        replace(&mut self.run.cluster)?;
+        self.logs.reopen_files(&self.run, node);
         Ok(())
     }
 
     /// Erases the disk of a stopped node, and tells the checkers and the workloads that its data is gone.
     pub fn wipe_disk(&mut self, node: usize) -> Result<(), Stop> {
         self.replace_disk(node, |cluster| cluster.wipe(node as HostId))?;
-        self.core.excuse(ExcuseReason::EmptyDisk, &[node]);
+        self.run.excuse(ExcuseReason::EmptyDisk, &[node]);
         self.notify_workloads(Notification::EmptyDisk(node));
-        self.core.record_simulator_event(node, SimulatorEvent::DiskWiped {});
+        self.run.record_simulator_event(node, SimulatorEvent::DiskWiped {});
         Ok(())
     }
 
     /// Installs the disk that a node's `once` command prepared before the run, and replays the lines that the command
     /// sent through an assertion SDK. Does nothing for a node without `once`.
     pub fn copy_prepared_disk(&mut self, disks: &PreparedDisks, node: usize) -> Result<(), Stop> {
-        for line in disks::install_prepared_disk(&mut self.core, disks, node)? {
+        for line in disks::install_prepared_disk(&mut self.run, disks, node)? {
             self.handle_sdk_line(node, line)?;
         }
         Ok(())
@@ -143,13 +143,13 @@ impl World<'_> {
 
     /// Adds a spare or lost node to the system, without starting its server.
     pub fn add_member(&mut self, node: usize) {
-        self.core.machines.set_absent(node, false);
+        self.run.machines.set_absent(node, false);
     }
 
     /// Checks that a node's server is running, and listens on the ports that it opened after its first start. The error
     /// says why it is not ready.
     pub fn is_listening(&mut self, node: usize) -> Result<(), NotReady> {
-        self.servers.check_listening(&mut self.core, node)
+        self.servers.check_listening(&mut self.run, node)
     }
 
     /// Notes that a server passed its first readiness check. If it crashes from now on, that can count as a bug even if
@@ -161,26 +161,26 @@ impl World<'_> {
     /// Records a `ready` event for a server whose first start is complete. Its current ports become those that it must
     /// reopen after a restart.
     pub fn complete_first_start(&mut self, node: usize) {
-        self.servers.note_ports(&mut self.core, node);
-        self.servers.note_ready(&mut self.core, node);
+        self.servers.note_ports(&mut self.run, node);
+        self.servers.note_ready(&mut self.run, node);
     }
 
     /// Updates the ports that a server must reopen after a restart, if it listens on more than were known. Returns
     /// whether it opened such additional ports.
     pub fn note_new_ports(&mut self, node: usize) -> bool {
-        self.servers.note_new_ports(&mut self.core, node)
+        self.servers.note_new_ports(&mut self.run, node)
     }
 
     /// Reports a crash during a server's first start to the checkers, if there was one. Such a crash is withheld at
     /// first, because a mistake in the setup may have caused it.
     pub fn report_early_crash(&mut self, node: usize) {
-        self.servers.report_early_crash(&mut self.core, node);
+        self.servers.report_early_crash(&mut self.run, node);
     }
 
     /// Reports to the checkers the first crash after which a server kept running or was restarted, if there was one.
     /// Such a crash is withheld until the end of the run.
     pub fn report_late_crash(&mut self) {
-        self.servers.report_late_crash(&mut self.core);
+        self.servers.report_late_crash(&mut self.run);
     }
 }
 
@@ -189,19 +189,19 @@ impl World<'_> {
     /// Starts a program as the user that is configured for its machine. Does not wait for it. Its output and its exit
     /// are forwarded to `owner`.
     pub fn spawn(&mut self, host: usize, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
-        self.programs.spawn(&mut self.core, host, owner, program)
+        self.programs.spawn(&mut self.run, host, owner, program)
     }
 
     /// Starts a program with the user ID `user`. Does not wait for it. Its output and its exit are forwarded to
     /// `owner`.
     pub fn spawn_as(&mut self, host: usize, user: u32, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
-        self.programs.spawn_as(&mut self.core, (host, user), owner, program)
+        self.programs.spawn_as(&mut self.run, (host, user), owner, program)
     }
 
     /// Appends a line to a machine's log, where it is matched against the system file's `alarms` patterns like any
     /// other output.
     pub fn append_to_log(&mut self, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
-        self.logs.add_line(&mut self.core, host, line, at_ns)
+        self.logs.add_line(&mut self.run, host, line, at_ns)
     }
 
     /// Returns the standard output or the error of a command that was started with [`Owner::Harness`], without waiting.
@@ -211,7 +211,7 @@ impl World<'_> {
         program: ProgramId,
         timeout: Nanos,
     ) -> Result<Result<String, CommandError>, Stop> {
-        self.programs.take_result(&mut self.core, program, Some(timeout))
+        self.programs.take_result(&mut self.run, program, Some(timeout))
     }
 
     /// Starts an admin command or the command of an invariant, with `$NODE` set to `node`. Does not wait for it. The
@@ -221,7 +221,7 @@ impl World<'_> {
         command: &Command,
         node: usize,
     ) -> Result<Result<ProgramId, CommandError>, Stop> {
-        self.operator.start_command(&mut self.core, &mut self.programs, &self.servers, command, node)
+        self.operator.start_command(&mut self.run, &mut self.programs, &self.servers, command, node)
     }
 
     /// Starts the single command of the `[admin.NAME]` table at index `admin`, as [`World::start_operator_command`]
@@ -238,9 +238,9 @@ impl World<'_> {
                 self.programs.mark_tested_command(program);
             }
             self.admin_attempts.forget_repeated(admin, node);
-            if self.core.phase() == Phase::Work {
+            if self.run.phase() == Phase::Work {
                 self.admin_attempts.add(Attempt::new(
-                    &mut self.core,
+                    &mut self.run,
                     &self.programs,
                     &self.servers,
                     admin,
@@ -271,12 +271,12 @@ impl World<'_> {
     /// Notes that an activity, such as an upgrade, begins in the current cluster condition, such as a partition. The
     /// summary counts these combinations, to show what the runs covered.
     pub fn note_activity(&mut self, activity: Activity) {
-        self.pairs.note(&self.core, &self.faults, &self.servers, activity);
+        self.pairs.note(&self.run, &self.faults, &self.servers, activity);
     }
 
     /// Records, for coverage reports, that the admin table with this index has succeeded.
     pub fn note_finished_admin(&mut self, admin: usize) {
-        self.pairs.note_finished(&self.core, &self.faults, &self.servers, admin);
+        self.pairs.note_finished(&self.run, &self.faults, &self.servers, admin);
     }
 
     /// Tolerates certain server exits if they occur after a `hold` step suspended one of the server's threads for a
@@ -289,7 +289,7 @@ impl World<'_> {
     /// Starts the invariant commands for one node in the background. Their output goes to the checker when they exit.
     /// Unless `include_slow` is set, it skips invariants whose `every` interval is longer than the default.
     pub fn query_invariants(&mut self, node: usize, include_slow: bool) -> Result<(), Stop> {
-        let invariants = &self.core.system.operator.invariants;
+        let invariants = &self.run.system.operator.invariants;
         let (queries, mut context) = self.queries_with_context();
         for (index, invariant) in invariants.iter().enumerate() {
             if include_slow || invariant.every <= DEFAULT_QUERY_INTERVAL {
@@ -302,8 +302,8 @@ impl World<'_> {
     /// Pauses or resumes all client machines. Resuming has no effect while a workload needs the clients to stay paused.
     pub fn set_clients_paused(&mut self, are_paused: bool) {
         let are_paused = are_paused || self.must_pause_clients();
-        for host in self.core.machines.client(0)..self.core.machines.operator() {
-            self.core.cluster.pause(host as HostId, are_paused);
+        for host in self.run.machines.client(0)..self.run.machines.operator() {
+            self.run.cluster.pause(host as HostId, are_paused);
         }
     }
 
@@ -315,7 +315,7 @@ impl World<'_> {
     /// Whether any client has ever exchanged bytes with a node. A positive result is remembered, so callers also use
     /// this to save it before the network forgets which machines were in contact.
     pub fn have_clients_talked(&mut self) -> bool {
-        self.clients.ever_contacted_node(&self.core)
+        self.clients.ever_contacted_node(&self.run)
     }
 
     /// Makes the network forget which machines have exchanged bytes, so that the caller can see which nodes its next
@@ -323,12 +323,12 @@ impl World<'_> {
     pub fn forget_contacts(&mut self) {
         // This call remembers the result before the evidence for it is cleared.
         self.have_clients_talked();
-        self.core.cluster.wire.forget_contacts();
+        self.run.cluster.wire.forget_contacts();
     }
 
     /// The paths of the host files that programs have run or opened so far, including through containers' bind mounts.
     pub fn used_paths(&mut self) -> Vec<PathBuf> {
-        let cluster = &mut self.core.cluster;
+        let cluster = &mut self.run.cluster;
         [cluster.used_files(), self.programs.containers().used_files(cluster)].concat()
     }
 
@@ -342,12 +342,12 @@ impl World<'_> {
 impl World<'_> {
     /// Ends all active faults, and prevents the plan's steps from injecting new ones for `duration`.
     pub fn suspend_faults(&mut self, duration: Nanos) {
-        self.faults.suspend(&mut self.core, duration);
+        self.faults.suspend(&mut self.run, duration);
     }
 
     /// Stops injecting new thread delays and stalls.
     pub fn end_delays(&mut self) {
-        delays::disable(&mut self.core);
+        delays::disable(&mut self.run);
     }
 
     /// Notes whether the user's own checks, such as `verify`, have just exercised the system. Some run must show such
@@ -374,12 +374,12 @@ impl World<'_> {
     /// `limits.0` is the count at which counting stops for each function. If `limits.1` is set, the counts restart with
     /// that limit when the fault phase begins.
     pub fn count_function_entries(&mut self, extra_files: Vec<String>, limits: (u8, Option<u8>)) {
-        self.function_entries.enable_counting(&mut self.core, extra_files, limits);
+        self.function_entries.enable_counting(&mut self.run, extra_files, limits);
     }
 
     /// Stops the run without a verdict if a plan step waits for a function that none of the programs contains.
     pub fn require_awaited_functions(&mut self) -> Result<(), Stop> {
-        self.function_entries.require_awaited_functions(&mut self.core)
+        self.function_entries.require_awaited_functions(&mut self.run)
     }
 }
 
@@ -388,13 +388,13 @@ impl<'a> World<'a> {
     /// Turns this run into a recording run, which collects the points at which later plans inject faults. `observer`
     /// receives every event from the start of the fault phase.
     pub fn attach_observer(&mut self, observer: Observer<'a>) {
-        self.core.observer = Some(observer);
-        self.core.show_phase();
+        self.run.observer = Some(observer);
+        self.run.show_phase();
     }
 
     /// Removes and returns the callbacks that [`World::attach_observer`] installed, or `None` if this is an ordinary
     /// run.
     pub fn detach_observer(&mut self) -> Option<Observer<'a>> {
-        self.core.observer.take()
+        self.run.observer.take()
     }
 }

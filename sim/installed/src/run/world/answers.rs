@@ -15,7 +15,7 @@ pub struct Epoch(u32);
 impl Answers {
     /// Returns the current epoch. Call it before asking a node.
     pub fn epoch(world: &World<'_>) -> Epoch {
-        Epoch(world.machines().nodes().map(|node| world.core().start_count(node)).sum())
+        Epoch(world.machines().nodes().map(|node| world.run().start_count(node)).sum())
     }
 
     /// Notes that a node answered a query from the epoch `asked`.

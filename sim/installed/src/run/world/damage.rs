@@ -22,8 +22,8 @@ use crate::{
         excuse::{ExcuseReason, Excused},
     },
     run::{
-        core::{Core, NoEffect, Stop, Task},
-        parts::logs::expand_glob,
+        components::logs::expand_glob,
+        state::{NoEffect, RunState, Stop, Task},
     },
     spec::{obligations::ObligationKind, steps::Damage},
 };
@@ -54,20 +54,20 @@ pub fn corrupt_file(
     position: Ratio,
     kind: Damage,
 ) -> Result<Result<(), NoEffect>, Stop> {
-    let data_nodes = world.core.machines.data_nodes();
+    let data_nodes = world.run.machines.data_nodes();
     // A node may refuse requests (`Excused::Silence`) exactly if one of its files was corrupted.
-    let intact_replicas = data_nodes.iter().filter(|other| !world.core.is_excused(**other, Excused::Silence)).count();
+    let intact_replicas = data_nodes.iter().filter(|other| !world.run.is_excused(**other, Excused::Silence)).count();
     if intact_replicas < 2 || world.operator.is_in_procedure() {
         return Ok(Err(NoEffect::NoSafeReplica));
     }
 
-    let files = matching_files(&world.core, node, pattern);
+    let files = matching_files(&world.run, node, pattern);
     let Some((DataFile { path, bytes }, index)) = locate_byte(&files, position) else {
         return Ok(Err(NoEffect::NoMatchingFile));
     };
     let block_start = index / BLOCK_BYTES * BLOCK_BYTES;
     let block = block_start..bytes.len().min(block_start + BLOCK_BYTES);
-    let stream = &mut Seed::new(world.core.plan.seed).split("damage").stream();
+    let stream = &mut Seed::new(world.run.plan.seed).split("damage").stream();
     let (offset, corrupted): (usize, Vec<u8>) = match kind {
         Damage::Bit => (index, vec![bytes[index] ^ (1 << stream.below(8))]),
         Damage::Zeros => (block_start, vec![0; block.len()]),
@@ -76,17 +76,17 @@ pub fn corrupt_file(
 
     if world.servers.is_running(node) {
         world.kill_server(node)?;
-        world.core.schedule(DOWNTIME, Task::StartServer(node));
+        world.run.schedule(DOWNTIME, Task::StartServer(node));
     }
-    world.core.cluster.overwrite(node as HostId, path, offset as u64, &corrupted)?;
+    world.run.cluster.overwrite(node as HostId, path, offset as u64, &corrupted)?;
 
-    world.core.excuse(ExcuseReason::Damage, &[node]);
-    let node_kind = &world.core.system.nodes[node].kind;
-    world.core.obligations.meet(ObligationKind::Damage.qualified(pattern, node_kind));
-    world.core.obligations.meet(ObligationKind::DamagePattern.qualified(pattern, node_kind));
-    let disk_root = world.core.cluster.real_path(node as HostId, Path::new("")).expect("a machine has a disk");
+    world.run.excuse(ExcuseReason::Damage, &[node]);
+    let node_kind = &world.run.system.nodes[node].kind;
+    world.run.obligations.meet(ObligationKind::Damage.qualified(pattern, node_kind));
+    world.run.obligations.meet(ObligationKind::DamagePattern.qualified(pattern, node_kind));
+    let disk_root = world.run.cluster.real_path(node as HostId, Path::new("")).expect("a machine has a disk");
     let path = Text::from(&*path.strip_prefix(&disk_root).unwrap_or(path).to_string_lossy());
-    world.core.record_fact(node, Fact::Damaged { path, offset: offset as u64 });
+    world.run.record_fact(node, Fact::Damaged { path, offset: offset as u64 });
     Ok(Ok(()))
 }
 
@@ -106,8 +106,8 @@ fn locate_byte(files: &[DataFile], position: Ratio) -> Option<(&DataFile, usize)
 
 /// Reads the regular files on a node's disk that match a glob pattern, as candidates for a `damage` step. It skips
 /// files that contain only zeros, and symbolic links that lead out of the disk.
-pub fn matching_files(core: &Core<'_>, node: usize, pattern: &str) -> Vec<DataFile> {
-    let host_path = |path: &str| core.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
+pub fn matching_files(run: &RunState<'_>, node: usize, pattern: &str) -> Vec<DataFile> {
+    let host_path = |path: &str| run.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
     let disk_root = host_path("").expect("a machine has a disk");
     let Some(pattern) = host_path(pattern) else { return Vec::new() };
 

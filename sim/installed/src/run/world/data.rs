@@ -9,7 +9,7 @@ use super::{World, answers::Answers};
 use crate::{
     check::ledger::Contents,
     facts::excuse::RetainedData,
-    run::core::{CommandError, Stop},
+    run::state::{CommandError, Stop},
 };
 
 /// Lets the script read the data that a workload has stored in the system. Every method has a default that reads

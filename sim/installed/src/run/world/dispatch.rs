@@ -21,11 +21,11 @@ use super::{
 use crate::{
     facts::{FILE_WRITTEN, Fact, MESSAGE_RECEIVED, MESSAGE_SENT},
     run::{
-        core::{Core, Phase, Stop},
-        parts::{
+        components::{
             invariants,
             programs::{ClientId, Owner},
         },
+        state::{Phase, RunState, Stop},
     },
 };
 
@@ -42,22 +42,22 @@ const STDERR: usize = 1;
 /// Tells the cluster which kinds of system calls to report immediately: those that a plan step is waiting for. A
 /// recording run, which looks for points at which to inject faults, also receives all output, and all file operations
 /// except writes.
-pub fn subscribe(core: &mut Core<'_>) {
-    let now_ns = core.cluster.now_ns();
-    let mut watched = Watched { output: core.watches_all_output, ..Watched::default() };
-    if core.phase() == Phase::Work {
-        core.recorder.for_each_awaited_fact(now_ns, |fact| match fact {
+pub fn subscribe(run: &mut RunState<'_>) {
+    let now_ns = run.cluster.now_ns();
+    let mut watched = Watched { output: run.watches_all_output, ..Watched::default() };
+    if run.phase() == Phase::Work {
+        run.recorder.for_each_awaited_fact(now_ns, |fact| match fact {
             "log" => watched.output = true,
             FILE_WRITTEN => watched.writes = true,
             MESSAGE_SENT | MESSAGE_RECEIVED => watched.messages = true,
             _ => watched.files |= FILE_OPERATION_FACTS.contains(&fact),
         });
     }
-    if core.observer.is_some() && core.phase() >= Phase::Work {
+    if run.observer.is_some() && run.phase() >= Phase::Work {
         watched.files = true;
         watched.output = true;
     }
-    core.cluster.watch(watched, core.system.nodes.len());
+    run.cluster.watch(watched, run.system.nodes.len());
 }
 
 /// Forwards everything that happened in the cluster since the last call to the parts and the workloads. The event loop
@@ -65,39 +65,39 @@ pub fn subscribe(core: &mut Core<'_>) {
 pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     // Update the parts that poll counters and ports.
     let operations_begun = world.clients.operations_begun();
-    world.faults.update_throttle(&mut world.core, operations_begun);
-    world.pairs.note_client_work(&world.core, &world.faults, &world.servers, operations_begun);
-    world.traffic.advance_window(&mut world.core);
-    world.servers.poll_ports(&mut world.core);
+    world.faults.update_throttle(&mut world.run, operations_begun);
+    world.pairs.note_client_work(&world.run, &world.faults, &world.servers, operations_begun);
+    world.traffic.advance_window(&mut world.run);
+    world.servers.poll_ports(&mut world.run);
 
     // Record what the programs did.
     record_traffic_for_report(world);
-    world.calls.record_calls(&mut world.core, &world.programs);
-    record_file_operations(&mut world.core);
-    record_watched_messages(&mut world.core);
+    world.calls.record_calls(&mut world.run, &world.programs);
+    record_file_operations(&mut world.run);
+    record_watched_messages(&mut world.run);
     dispatch_program_events(world)?;
-    if let Some((node, number)) = world.function_entries.record_hit(&mut world.core) {
+    if let Some((node, number)) = world.function_entries.record_hit(&mut world.run) {
         super::failpoints::on_hit(world, node, number);
     }
     let includes_partial_lines = false;
-    world.logs.poll_files(&mut world.core, includes_partial_lines)?;
+    world.logs.poll_files(&mut world.run, includes_partial_lines)?;
 
     // React to servers that crashed, exited or became ready.
     let (servers, mut context) = world.servers_with_context();
     servers.poll_crash_reports(&mut context);
     servers.poll_thread_failures(&mut context);
     servers.poll_background_processes(&mut context)?;
-    world.faults.end_stale_holds(&mut world.core, |node| world.servers.is_running(node));
-    for node in world.core.machines.nodes() {
-        if world.servers.poll_ready(&mut world.core, node) {
-            let include_slow = !invariants::are_queried_rarely(&world.core);
+    world.faults.end_stale_holds(&mut world.run, |node| world.servers.is_running(node));
+    for node in world.run.machines.nodes() {
+        if world.servers.poll_ready(&mut world.run, node) {
+            let include_slow = !invariants::are_queried_rarely(&world.run);
             world.query_invariants(node, include_slow)?;
         }
     }
 
     // Collect the results of the admin commands and invariants that run in the background.
-    world.admin_attempts.poll(&mut world.core, &world.programs, &world.servers, &world.faults);
-    for admin in world.operator.collect_results(&mut world.core, &mut world.programs)? {
+    world.admin_attempts.poll(&mut world.run, &world.programs, &world.servers, &world.faults);
+    for admin in world.operator.collect_results(&mut world.run, &mut world.programs)? {
         world.note_finished_admin(admin);
     }
     let (queries, mut context) = world.queries_with_context();
@@ -107,9 +107,9 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
 /// Passes the network messages between different machines to the recorder, so that the failure report can show them.
 /// Does nothing unless this run produces a report, because the network logs no messages otherwise.
 fn record_traffic_for_report(world: &mut World<'_>) {
-    let World { core, reported_messages, .. } = world;
-    let Some(messages) = core.cluster.wire.log.as_mut().map(std::mem::take) else { return };
-    let step = core.cluster.trace().0.count;
+    let World { run, reported_messages, .. } = world;
+    let Some(messages) = run.cluster.wire.log.as_mut().map(std::mem::take) else { return };
+    let step = run.cluster.trace().0.count;
     for Carried { from, to, sent_ns, ended_ns, fate, bytes, text } in messages {
         if from == to {
             continue;
@@ -120,21 +120,21 @@ fn record_traffic_for_report(world: &mut World<'_>) {
             None => format!("{bytes} bytes"),
         };
         let times = (Stamp { step, time_ns: sent_ns }, Stamp { step, time_ns: ended_ns });
-        core.recorder.message(*reported_messages, (from as NodeId, to as NodeId), times, fate, Box::new(describe));
+        run.recorder.message(*reported_messages, (from as NodeId, to as NodeId), times, fate, Box::new(describe));
     }
 }
 
 /// Records an event for each file operation that the cluster reported for a node. Other machines are ignored.
-fn record_file_operations(core: &mut Core<'_>) {
-    for (host, change) in core.cluster.take_file_changes() {
+fn record_file_operations(run: &mut RunState<'_>) {
+    for (host, change) in run.cluster.take_file_changes() {
         let node = host as usize;
-        if node >= core.system.nodes.len() {
+        if node >= run.system.nodes.len() {
             continue;
         }
         let event = match change {
             FileChange::Created(path) => SimulatorEvent::FileCreated { path: path.into() },
             FileChange::Synced(path) => {
-                let durable = core.cluster.disk_path(host, &path).metadata().map_or(0, |file| file.len());
+                let durable = run.cluster.disk_path(host, &path).metadata().map_or(0, |file| file.len());
                 SimulatorEvent::FileSynced { path: path.into(), durable }
             }
             FileChange::DirectorySynced(path) => SimulatorEvent::DirSynced { path: path.into() },
@@ -142,33 +142,33 @@ fn record_file_operations(core: &mut Core<'_>) {
             FileChange::Renamed(from, to) => SimulatorEvent::FileRenamed { from: from.into(), to: to.into() },
             FileChange::Removed(path) => SimulatorEvent::FileRemoved { path: path.into() },
             FileChange::Written(path) => {
-                core.record_fact(node, Fact::FileWritten { path: path.into() });
+                run.record_fact(node, Fact::FileWritten { path: path.into() });
                 continue;
             }
         };
-        core.record_simulator_event(node, event);
+        run.record_simulator_event(node, event);
     }
 }
 
 /// Records a `message-sent` or `message-received` event for each message that the cluster reported because a plan step
 /// is waiting for one.
-fn record_watched_messages(core: &mut Core<'_>) {
-    for message in core.cluster.take_messages() {
+fn record_watched_messages(run: &mut RunState<'_>) {
+    for message in run.cluster.take_messages() {
         // A program can use an address that belongs to no machine.
-        let Some(peer_name) = core.machines.names().get(message.peer as usize) else { continue };
+        let Some(peer_name) = run.machines.names().get(message.peer as usize) else { continue };
         let peer = Text::from(peer_name.as_str());
         let fact = if message.is_sent { Fact::MessageSent { to: peer } } else { Fact::MessageReceived { from: peer } };
-        core.record_fact(message.host as usize, fact);
+        run.record_fact(message.host as usize, fact);
     }
 }
 
 /// Handles the programs' output, unsupported system calls, SDK lines, fatal signals and exits. Exits come last, so that
 /// their handlers see everything that the program reported before.
 fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
-    for (program, at_ns) in world.core.cluster.take_failed_exits() {
+    for (program, at_ns) in world.run.cluster.take_failed_exits() {
         // Before a server is ready, its script may retry a helper that fails until a peer is there.
         if let Some(Owner::Server(node)) = world.programs.owner(program)
-            && world.core.phase() > Phase::Start
+            && world.run.phase() > Phase::Start
             && world.servers.is_serving(node)
         {
             world.logs.note_failed_exit(node, at_ns);
@@ -176,8 +176,8 @@ fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
     }
 
     let mut exits = Vec::new();
-    for Event { at_ns, program, what } in world.core.cluster.take_events() {
-        world.delays.record_until(&mut world.core, at_ns);
+    for Event { at_ns, program, what } in world.run.cluster.take_events() {
+        world.delays.record_until(&mut world.run, at_ns);
         match what {
             Happened::Printed(text) => handle_output(world, program, STDOUT, &text, at_ns)?,
             Happened::Complained(text) => handle_output(world, program, STDERR, &text, at_ns)?,
@@ -185,9 +185,9 @@ fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
             Happened::Ended(status) => exits.push((program, status)),
         }
     }
-    world.delays.record_until(&mut world.core, u64::MAX);
+    world.delays.record_until(&mut world.run, u64::MAX);
 
-    for note in world.core.cluster.take_notes() {
+    for note in world.run.cluster.take_notes() {
         let (_, host) = world.programs.owner_and_host(note.program);
         world.handle_sdk_line(host, &note.line)?;
     }
@@ -200,7 +200,7 @@ fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// Forwards the fatal signals of servers' processes.
 pub(super) fn handle_deaths(world: &mut World<'_>) -> Result<(), Stop> {
-    for death in world.core.cluster.take_deaths() {
+    for death in world.run.cluster.take_deaths() {
         if let (Owner::Server(node), _) = world.programs.owner_and_host(death.program) {
             flush_output(world, death.program)?;
             let (servers, mut context) = world.servers_with_context();
@@ -220,7 +220,7 @@ fn handle_unsupported_call(world: &mut World<'_>, program: ProgramId, call: &str
     let (_, host) = world.programs.owner_and_host(program);
     world.notify_workloads(Notification::MissingCall { host, call });
     let line = format!("(the simulated machine does not know the call `{call}`)");
-    world.logs.add_line(&mut world.core, host, &line, at_ns)
+    world.logs.add_line(&mut world.run, host, &line, at_ns)
 }
 
 /// Forwards the exit of a program's main process to its owner: the servers or a workload.
@@ -249,7 +249,7 @@ fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text:
     let (owner, host) = world.programs.owner_and_host(program);
     let lines = match world.programs.buffer_output(program, stream, text) {
         Ok(lines) => lines,
-        Err(buffered_bytes) => return world.logs.check_space(&world.core, host, buffered_bytes),
+        Err(buffered_bytes) => return world.logs.check_space(&world.run, host, buffered_bytes),
     };
 
     let is_calm = matches!(owner, Owner::Client(_)) && world.is_calm();
@@ -265,7 +265,7 @@ fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text:
             Owner::Harness => false,
         };
         if !is_consumed {
-            world.logs.add_line(&mut world.core, host, line, at_ns)?;
+            world.logs.add_line(&mut world.run, host, line, at_ns)?;
         }
     }
     Ok(())
@@ -275,7 +275,7 @@ fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text:
 pub fn flush_output(world: &mut World<'_>, program: ProgramId) -> Result<(), Stop> {
     for stream in [STDOUT, STDERR] {
         if world.programs.has_partial_line(program, stream) {
-            let now_ns = world.core.now_ns();
+            let now_ns = world.run.now_ns();
             handle_output(world, program, stream, "\n", now_ns)?;
         }
     }

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::World;
 use crate::run::{
-    core::{Phase, Stop},
-    parts::{commands::client_shell_program, programs::Owner},
+    components::{commands::client_shell_program, programs::Owner},
+    state::{Phase, Stop},
 };
 
 /// The simulated time after which a command that the user entered is killed.
@@ -92,7 +92,7 @@ impl EnterSession {
     /// by which this must be called again. The process exits when the user's input ends.
     fn process_lines(&mut self, world: &mut World<'_>) -> u64 {
         loop {
-            let now_ns = world.core.now_ns();
+            let now_ns = world.run.now_ns();
             if let Some(until_ns) = self.busy_until(world, now_ns) {
                 return until_ns;
             }
@@ -112,8 +112,8 @@ impl EnterSession {
         match self.state {
             SessionState::NotStarted => {
                 let start_ns = match self.request.at_ns {
-                    Some(at_ns) if world.core.phase() >= Phase::Work => {
-                        world.core.faults_began_ns().saturating_add(at_ns)
+                    Some(at_ns) if world.run.phase() >= Phase::Work => {
+                        world.run.faults_began_ns().saturating_add(at_ns)
                     }
                     _ => u64::MAX,
                 };
@@ -131,7 +131,7 @@ impl EnterSession {
                 } else if now_ns < deadline_ns {
                     return Some(deadline_ns);
                 } else {
-                    world.core.cluster.kill_program(program);
+                    world.run.cluster.kill_program(program);
                     self.report_error(&format!("the command has not ended within {COMMAND_TIMEOUT}, and is killed"));
                 }
                 None
@@ -167,7 +167,7 @@ impl EnterSession {
             "" => {}
             ":wait" => {
                 let duration = argument.parse::<Nanos>().map_err(LineError::InvalidDuration)?;
-                self.state = SessionState::Waiting { until_ns: world.core.deadline_after(duration) };
+                self.state = SessionState::Waiting { until_ns: world.run.deadline_after(duration) };
             }
             ":on" => {
                 find_machine(world, argument)?;
@@ -180,7 +180,7 @@ impl EnterSession {
             _ => {
                 self.ensure_powered_on(world)?;
                 let program = spawn_user_command(world, &self.request.machine, line)?;
-                self.state = SessionState::Running { program, deadline_ns: world.core.deadline_after(COMMAND_TIMEOUT) };
+                self.state = SessionState::Running { program, deadline_ns: world.run.deadline_after(COMMAND_TIMEOUT) };
             }
         }
         Ok(())
@@ -190,9 +190,9 @@ impl EnterSession {
     /// on its disk.
     fn ensure_powered_on(&mut self, world: &mut World<'_>) -> Result<(), LineError> {
         let host = find_machine(world, &self.request.machine)?;
-        let is_off = host < world.core.system.nodes.len() && world.servers.is_off(host);
-        if is_off && world.core.cluster.wire.down.contains(&(host as HostId)) {
-            world.core.cluster.power_on(host as HostId);
+        let is_off = host < world.run.system.nodes.len() && world.servers.is_off(host);
+        if is_off && world.run.cluster.wire.down.contains(&(host as HostId)) {
+            world.run.cluster.power_on(host as HostId);
             let machine = &self.request.machine;
             self.send(&format!("[`{machine}` had no power; it gets power for your commands, without its program]\n"));
         }
@@ -215,13 +215,13 @@ impl EnterSession {
 /// Formats the simulated time since the fault phase began, such as `1.250s`, for the prompt and the messages of
 /// `reenact enter`. Before that phase, it returns `set-up`.
 fn format_time(world: &mut World<'_>) -> String {
-    let seconds = (world.core.now_ns() - world.core.faults_began_ns()) as f64 / 1e9;
-    if world.core.phase() < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.3}s") }
+    let seconds = (world.run.now_ns() - world.run.faults_began_ns()) as f64 / 1e9;
+    if world.run.phase() < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.3}s") }
 }
 
 /// Returns the index of the simulated machine with this name.
 fn find_machine(world: &World<'_>, name: &str) -> Result<usize, LineError> {
-    let names = world.core.machines.names();
+    let names = world.run.machines.names();
     let index = names.iter().position(|candidate| candidate == name);
     index.ok_or_else(|| LineError::UnknownMachine { name: name.to_owned(), names: names.to_vec() })
 }
@@ -234,15 +234,15 @@ fn spawn_user_command(world: &mut World<'_>, machine: &str, line: &str) -> Resul
         return world.spawn_as(host, user, Owner::Harness, &program).map_err(LineError::Spawn);
     }
 
-    let node_count = world.core.system.nodes.len();
+    let node_count = world.run.system.nodes.len();
     let program = if host < node_count {
-        world.servers.shell_program(&world.core, host, line)
+        world.servers.shell_program(&world.run, host, line)
     } else {
         // A `check` step may have left the client machines paused.
-        world.core.cluster.pause(host as HostId, false);
-        client_shell_program(&world.core.machines, line, host - node_count)
+        world.run.cluster.pause(host as HostId, false);
+        client_shell_program(&world.run.machines, line, host - node_count)
     };
-    world.programs.spawn(&mut world.core, host, Owner::Harness, &program).map_err(LineError::Spawn)
+    world.programs.spawn(&mut world.run, host, Owner::Harness, &program).map_err(LineError::Spawn)
 }
 
 /// Lets the `reenact enter` session execute the user's lines, if it is ready for them. Returns the simulated time by

@@ -18,12 +18,12 @@ use super::{WHOLE_SYSTEM, World, damage::corrupt_file, failpoints, targets::reso
 use crate::{
     facts::Fact,
     run::{
-        core::{Core, NoEffect, Phase, Stop, Task},
-        parts::{
+        components::{
             delays,
             faults::{ActiveFault, Hold, LinkQuality},
             pairs::Activity,
         },
+        state::{NoEffect, Phase, RunState, Stop, Task},
     },
     spec::{
         faults::{LINK_FAULTS, effective_disk_model},
@@ -40,9 +40,9 @@ type Link = (usize, usize);
 /// Executes the plan step at `position`, which has become due. A step that needs to wait, such as `admin` or `check`,
 /// is queued for the script instead. After the fault phase, steps do nothing.
 pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
-    let step = &world.core.plan.steps[position];
+    let step = &world.run.plan.steps[position];
     let action = &step.action;
-    if world.core.phase() != Phase::Work {
+    if world.run.phase() != Phase::Work {
         return Ok(());
     }
     let kind = action.step_kind();
@@ -53,26 +53,26 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
 
     let resolved_node = match action.target() {
         Some(name) => resolve_target(world, position, name.as_str())?.map(Some),
-        None if kind == StepKind::Await => Ok(complete_await(&mut world.core, position)),
-        None => Ok(world.core.implied_node(position)),
+        None if kind == StepKind::Await => Ok(complete_await(&mut world.run, position)),
+        None => Ok(world.run.implied_node(position)),
     };
     // Resolving a role runs a command, so the fault phase may have ended in the meantime.
-    if world.core.phase() != Phase::Work {
+    if world.run.phase() != Phase::Work {
         return Ok(());
     }
 
     if let Ok(Some(node)) = resolved_node {
-        world.core.journal.note_last_file_operation(position, &mut world.core.cluster, node);
+        world.run.journal.note_last_file_operation(position, &mut world.run.cluster, node);
     }
     begin_step(world, position);
-    let first_effect = world.core.event_feed.end();
-    let began_ns = world.core.now_ns();
-    let outcome = if world.faults.are_suspended(world.core.now_ns()) {
+    let first_effect = world.run.event_feed.end();
+    let began_ns = world.run.now_ns();
+    let outcome = if world.faults.are_suspended(world.run.now_ns()) {
         Err(NoEffect::FaultsSuspended)
     } else {
         match resolved_node {
-            Ok(Some(node)) if action.target().is_some() && world.core.machines.is_absent(node) => {
-                Err(NoEffect::MachineAbsent { machine: world.core.machine_name(node) })
+            Ok(Some(node)) if action.target().is_some() && world.run.machines.is_absent(node) => {
+                Err(NoEffect::MachineAbsent { machine: world.run.machine_name(node) })
             }
             Ok(node) => apply_action(world, position, action, node.unwrap_or(0))?.map(|()| node),
             Err(reason) => Err(reason),
@@ -83,16 +83,16 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         && !kind.is_passive()
     {
         let node = node.filter(|_| !LINK_FAULTS.contains(&kind));
-        world.core.event_feed.add_fault(first_effect, node, began_ns, position, action);
-        world.faults.note_fault(&mut world.core, action.kind());
+        world.run.event_feed.add_fault(first_effect, node, began_ns, position, action);
+        world.faults.note_fault(&mut world.run, action.kind());
         world.notify_workloads(Notification::Fault);
     }
     // Steps that only wait or query would clutter the timeline.
     let is_timed_mark = kind == StepKind::Mark && !matches!(step.when, When::On(_));
     if is_timed_mark || matches!(action, Action::Ask { .. } | Action::Await {}) {
-        world.core.recorder.hide_step(position);
+        world.run.recorder.hide_step(position);
     }
-    world.core.end_step(position, outcome);
+    world.run.end_step(position, outcome);
     Ok(())
 }
 
@@ -100,11 +100,11 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
 ///
 /// The step is recorded as having had no effect. If a saved failure depended on that event, a regression test can then
 /// tell that its pass proves nothing.
-pub fn time_out_await(core: &Core<'_>, position: usize) {
-    if let When::On(on) = &core.plan.steps[position].when {
-        core.recorder.step_did_nothing(position, format!("`{}` did not come within {}", on.fact, on.within));
+pub fn time_out_await(run: &RunState<'_>, position: usize) {
+    if let When::On(on) = &run.plan.steps[position].when {
+        run.recorder.step_did_nothing(position, format!("`{}` did not come within {}", on.fact, on.within));
     }
-    core.recorder.step_is_due(position);
+    run.recorder.step_is_due(position);
 }
 
 /// Cancels the timeout of an `await` step that has become due. Returns the node that the following step targets if it
@@ -112,17 +112,17 @@ pub fn time_out_await(core: &Core<'_>, position: usize) {
 ///
 /// This is the node of the awaited event, or else the node that the step names, or else an arbitrary one. Only current
 /// members without the `keep-up` key qualify, so the result can be `None`.
-fn complete_await(core: &mut Core<'_>, position: usize) -> Option<usize> {
-    core.cancel_tasks(|task| task == Task::AwaitTimeout(position));
+fn complete_await(run: &mut RunState<'_>, position: usize) -> Option<usize> {
+    run.cancel_tasks(|task| task == Task::AwaitTimeout(position));
 
-    let mut eligible = core.machines.members();
-    eligible.retain(|node| !core.system.nodes[*node].is_kept_up);
-    let named = match &core.plan.steps[position].when {
-        When::On(On { node: Some(name), .. }) => core.machines.resolve_name(name.as_str()).first().copied(),
+    let mut eligible = run.machines.members();
+    eligible.retain(|node| !run.system.nodes[*node].is_kept_up);
+    let named = match &run.plan.steps[position].when {
+        When::On(On { node: Some(name), .. }) => run.machines.resolve_name(name.as_str()).first().copied(),
         _ => None,
     };
     let arbitrary = position.checked_rem(eligible.len()).map(|index| eligible[index]);
-    [core.implied_node(position), named, arbitrary].into_iter().flatten().find(|node| eligible.contains(node))
+    [run.implied_node(position), named, arbitrary].into_iter().flatten().find(|node| eligible.contains(node))
 }
 
 /// Records in the timeline and the log that the plan step at `position` is starting. If no step ran before it, this
@@ -133,27 +133,27 @@ pub fn begin_step(world: &mut World<'_>, position: usize) {
         world.notify_workloads(Notification::FirstStep);
     }
 
-    let core = &mut world.core;
-    let action = &core.plan.steps[position].action;
-    let now_ns = core.now_ns();
-    core.recorder.step_done(position, action, now_ns);
-    core.print_log_line(None, || format!("step {}: {}", position + 1, action.kind()));
+    let run = &mut world.run;
+    let action = &run.plan.steps[position].action;
+    let now_ns = run.now_ns();
+    run.recorder.step_done(position, action, now_ns);
+    run.print_log_line(None, || format!("step {}: {}", position + 1, action.kind()));
 }
 
 /// Ends the fault phase: removes all faults and delays, resumes the clients, and starts the servers that are down.
 pub fn end_fault_phase(world: &mut World<'_>) -> Result<(), Stop> {
-    world.core.enter_phase(Phase::Healed);
-    world.core.cluster.set_sync_time(0);
-    delays::disable(&mut world.core);
-    world.core.cluster.wire.set_segment_bytes(0);
-    world.core.cluster.wire.set_duplicate_ppm(0);
+    world.run.enter_phase(Phase::Healed);
+    world.run.cluster.set_sync_time(0);
+    delays::disable(&mut world.run);
+    world.run.cluster.wire.set_segment_bytes(0);
+    world.run.cluster.wire.set_duplicate_ppm(0);
     world.set_clients_paused(false);
-    world.faults.end_all(&mut world.core);
+    world.faults.end_all(&mut world.run);
 
     // Releases that cannot be rolled back need not work together indefinitely, so complete a partial upgrade.
-    let system = world.core.system;
-    if !system.has_rollback && world.core.machines.nodes().any(|node| world.servers.wants_upgrade(node)) {
-        for node in world.core.machines.nodes() {
+    let system = world.run.system;
+    if !system.has_rollback && world.run.machines.nodes().any(|node| world.servers.wants_upgrade(node)) {
+        for node in world.run.machines.nodes() {
             if system.nodes[node].upgrade.is_some() && !world.servers.wants_upgrade(node) {
                 world.servers.choose_release(node, true);
                 world.stop_server(node, Nanos::ZERO);
@@ -161,20 +161,20 @@ pub fn end_fault_phase(world: &mut World<'_>) -> Result<(), Stop> {
         }
     }
 
-    for node in world.core.machines.nodes() {
+    for node in world.run.machines.nodes() {
         world.start_server(node)?;
     }
-    world.core.record_simulator_event(WHOLE_SYSTEM, SimulatorEvent::Healed {});
+    world.run.record_simulator_event(WHOLE_SYSTEM, SimulatorEvent::Healed {});
     Ok(())
 }
 
 /// Executes a `heal` step without a node: ends all active faults early, and starts the servers that were waiting for a
 /// restart. The fault phase continues.
 fn heal_all(world: &mut World<'_>) -> Result<(), Stop> {
-    let down_nodes: Vec<usize> = world.core.machines.nodes().filter(|node| world.core.will_start(*node)).collect();
-    world.core.cancel_tasks(|task| matches!(task, Task::EndFault(_) | Task::StartServer(_)));
+    let down_nodes: Vec<usize> = world.run.machines.nodes().filter(|node| world.run.will_start(*node)).collect();
+    world.run.cancel_tasks(|task| matches!(task, Task::EndFault(_) | Task::StartServer(_)));
     world.servers.cancel_downtimes();
-    world.faults.end_all(&mut world.core);
+    world.faults.end_all(&mut world.run);
 
     for node in down_nodes {
         world.start_server(node)?;
@@ -186,19 +186,19 @@ fn heal_all(world: &mut World<'_>) -> Result<(), Stop> {
 /// Executes a `heal` step for one node: ends the active faults that targeted it or suspended one of its threads, and
 /// starts its server if that was waiting for a restart.
 fn heal_node(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    let World { core, faults, .. } = world;
+    let World { run, faults, .. } = world;
     let mut positions: Vec<usize> =
-        (0..core.plan.steps.len()).filter(|position| core.target_node(*position) == Some(node)).collect();
+        (0..run.plan.steps.len()).filter(|position| run.target_node(*position) == Some(node)).collect();
     positions.extend(faults.healable_holds(node));
     for position in positions {
-        core.cancel_tasks(|task| task == Task::EndFault(position));
-        faults.end(core, position);
+        run.cancel_tasks(|task| task == Task::EndFault(position));
+        faults.end(run, position);
     }
 
-    if !core.will_start(node) {
+    if !run.will_start(node) {
         return Ok(());
     }
-    core.cancel_tasks(|task| task == Task::StartServer(node));
+    run.cancel_tasks(|task| task == Task::StartServer(node));
     world.start_server(node)
 }
 
@@ -210,7 +210,7 @@ fn apply_action(
     action: &Action,
     node: usize,
 ) -> Result<Result<(), NoEffect>, Stop> {
-    let machine_names = world.core.system.endpoints();
+    let machine_names = world.run.system.endpoints();
     let machine_index = |endpoint: &Endpoint| find_endpoint(&machine_names, endpoint);
     let machine_down = || Ok(Err(NoEffect::MachineDown { machine: machine_names[node].clone() }));
 
@@ -220,17 +220,17 @@ fn apply_action(
                 return machine_down();
             }
             world.kill_server(node)?;
-            world.core.schedule(*down, Task::StartServer(node));
+            world.run.schedule(*down, Task::StartServer(node));
         }
         Action::KillProcess { younger, .. } => {
             if !world.servers.is_running(node) {
                 return machine_down();
             }
-            if world.servers.kill_process(&mut world.core, node, *younger) {
-                world.faults.note_killed_process(node, world.core.cluster.now_ns());
+            if world.servers.kill_process(&mut world.run, node, *younger) {
+                world.faults.note_killed_process(node, world.run.cluster.now_ns());
             } else {
                 world.kill_server(node)?;
-                world.core.schedule(KILL_PROCESS_DOWNTIME, Task::StartServer(node));
+                world.run.schedule(KILL_PROCESS_DOWNTIME, Task::StartServer(node));
             }
         }
         Action::PowerLoss { down, disk, draw, .. } => {
@@ -238,7 +238,7 @@ fn apply_action(
                 return machine_down();
             }
             cut_power(world, node, *disk, *draw)?;
-            world.core.schedule(*down, Task::StartServer(node));
+            world.run.schedule(*down, Task::StartServer(node));
         }
         Action::Restart { down, .. } => {
             if !world.stop_server(node, *down) {
@@ -251,12 +251,12 @@ fn apply_action(
             if !world.servers.is_running(node) {
                 return machine_down();
             }
-            world.core.record_simulator_event(node, SimulatorEvent::Paused {});
-            world.faults.begin(&mut world.core, position, ActiveFault::Pause(node), *lasting);
+            world.run.record_simulator_event(node, SimulatorEvent::Paused {});
+            world.faults.begin(&mut world.run, position, ActiveFault::Pause(node), *lasting);
         }
         Action::Partition { sides, lasting } => {
             let links = partition_links(&machine_names, sides);
-            world.faults.begin(&mut world.core, position, ActiveFault::Cuts(links), *lasting);
+            world.faults.begin(&mut world.run, position, ActiveFault::Cuts(links), *lasting);
         }
         Action::Cut { from, to, lasting } => {
             let from = machine_index(from);
@@ -264,28 +264,28 @@ fn apply_action(
             if from == to {
                 return Ok(Err(NoEffect::LinkToItself));
             }
-            world.faults.begin(&mut world.core, position, ActiveFault::Cuts(vec![(from, to)]), *lasting);
+            world.faults.begin(&mut world.run, position, ActiveFault::Cuts(vec![(from, to)]), *lasting);
         }
         Action::SlowLink { from, to, delay, loss, rate, lasting } => {
             let quality = LinkQuality { delay: *delay, loss: *loss, rate: *rate };
             let fault = ActiveFault::SlowLink(machine_index(from), machine_index(to), quality);
-            world.faults.begin(&mut world.core, position, fault, *lasting);
+            world.faults.begin(&mut world.run, position, fault, *lasting);
         }
         Action::Reset { from, to } => {
-            let connections = world.core.cluster.reset(machine_index(from) as HostId, machine_index(to) as HostId);
+            let connections = world.run.cluster.reset(machine_index(from) as HostId, machine_index(to) as HostId);
             if connections == 0 {
                 return Ok(Err(NoEffect::NoConnection));
             }
         }
         Action::Forget { from, to } => {
-            let connections = world.core.cluster.forget(machine_index(from) as HostId, machine_index(to) as HostId);
+            let connections = world.run.cluster.forget(machine_index(from) as HostId, machine_index(to) as HostId);
             if connections == 0 {
                 return Ok(Err(NoEffect::NoConnection));
             }
         }
         Action::Clock { by, drift, .. } => {
-            world.core.cluster.step_clock(node as HostId, by.0);
-            world.core.cluster.set_clock_drift(node as HostId, *drift);
+            world.run.cluster.step_clock(node as HostId, by.0);
+            world.run.cluster.set_clock_drift(node as HostId, *drift);
         }
         Action::DiskFault { kind, skip, count, .. } => {
             let effect = match kind {
@@ -294,14 +294,14 @@ fn apply_action(
                 DiskFault::SyncEio => Effect::SyncFails,
                 DiskFault::Stall => Effect::SyncStalls,
             };
-            return Ok(inject_disk_fault(&mut world.core, node, effect, *skip, *count).map(drop));
+            return Ok(inject_disk_fault(&mut world.run, node, effect, *skip, *count).map(drop));
         }
         Action::DiskFull { lasting, .. } => {
             let skip = 0;
             let count = u64::MAX;
-            match inject_disk_fault(&mut world.core, node, Effect::DiskIsFull, skip, count) {
+            match inject_disk_fault(&mut world.run, node, Effect::DiskIsFull, skip, count) {
                 Ok(fault_id) => {
-                    world.faults.begin(&mut world.core, position, ActiveFault::DiskFull(node, fault_id), *lasting)
+                    world.faults.begin(&mut world.run, position, ActiveFault::DiskFull(node, fault_id), *lasting)
                 }
                 Err(reason) => return Ok(Err(reason)),
             }
@@ -311,30 +311,30 @@ fn apply_action(
             if links.is_empty() {
                 return Ok(Err(NoEffect::NoOtherMachine));
             }
-            world.faults.begin(&mut world.core, position, ActiveFault::Cuts(links), *lasting);
+            world.faults.begin(&mut world.run, position, ActiveFault::Cuts(links), *lasting);
         }
         Action::Stall { lasting, .. } => {
-            let until_ns = fault_end_ns(&mut world.core, *lasting);
-            world.core.cluster.stall(node as HostId, until_ns);
-            world.faults.begin(&mut world.core, position, ActiveFault::DiskStall(node, until_ns), *lasting);
+            let until_ns = fault_end_ns(&mut world.run, *lasting);
+            world.run.cluster.stall(node as HostId, until_ns);
+            world.faults.begin(&mut world.run, position, ActiveFault::DiskStall(node, until_ns), *lasting);
         }
         Action::Hold { lasting } => return Ok(hold_thread(world, position, node, *lasting)),
         Action::FailedCall {} => {
-            if !runs_at_event(&world.core, position) {
+            if !runs_at_event(&world.run, position) {
                 return Ok(Err(NoEffect::NotWaitingForCall));
             }
-            return Ok(world.calls.fail_pending_call(&mut world.core, &mut world.programs));
+            return Ok(world.calls.fail_pending_call(&mut world.run, &mut world.programs));
         }
         Action::Failpoint { lasting, .. } => failpoints::begin(world, position, node, *lasting),
         Action::NewAddress { down, reuses, .. } => {
-            if !world.core.system.nodes[node].has_dynamic_address {
+            if !world.run.system.nodes[node].has_dynamic_address {
                 return Ok(Err(NoEffect::FixedAddress { machine: machine_names[node].clone() }));
             }
             if world.servers.is_running(node) {
                 world.kill_server(node)?;
-                world.core.schedule(*down, Task::StartServer(node));
+                world.run.schedule(*down, Task::StartServer(node));
             }
-            world.addresses.change(&mut world.core, node, *reuses);
+            world.addresses.change(&mut world.run, node, *reuses);
         }
         Action::Damage { path, place, kind, .. } => return corrupt_file(world, node, path, *place, *kind),
         Action::Ask { .. } => {
@@ -343,10 +343,10 @@ fn apply_action(
         }
         Action::Heal { node: None } => heal_all(world)?,
         Action::Heal { node: Some(_) } => heal_node(world, node)?,
-        Action::Finish {} => world.core.end_fault_phase_early(),
+        Action::Finish {} => world.run.end_fault_phase_early(),
         Action::Sweep { states, node: named_node } => {
             let only_node = named_node.is_some().then_some(node);
-            return Ok(world.sweep.save_snapshot(&mut world.core, &world.servers, *states, only_node));
+            return Ok(world.sweep.save_snapshot(&mut world.run, &world.servers, *states, only_node));
         }
         Action::Mark {} | Action::Await {} => {}
         Action::Admin { .. }
@@ -380,11 +380,11 @@ fn cut_power(
     }
 
     let includes_partial_lines = true;
-    world.logs.read_files(&mut world.core, node, includes_partial_lines)?;
-    let disk_model = effective_disk_model(world.core.system, disk_model);
-    let (unsynced, lost) = world.servers.cut_power(&mut world.core, node, (disk_model, survivor_choice))?;
-    world.logs.reopen_files(&world.core, node);
-    world.core.record_fact(node, Fact::PowerLost { changes: unsynced as u64, lost: lost as u64 });
+    world.logs.read_files(&mut world.run, node, includes_partial_lines)?;
+    let disk_model = effective_disk_model(world.run.system, disk_model);
+    let (unsynced, lost) = world.servers.cut_power(&mut world.run, node, (disk_model, survivor_choice))?;
+    world.logs.reopen_files(&world.run, node);
+    world.run.record_fact(node, Fact::PowerLost { changes: unsynced as u64, lost: lost as u64 });
     Ok(())
 }
 
@@ -392,16 +392,16 @@ fn cut_power(
 /// original one otherwise. With `rolling = false`, all nodes that have a second release switch together. The error says
 /// why there was nothing to switch.
 fn switch_release(world: &mut World<'_>, node: usize, is_upgrade: bool) -> Result<(), NoEffect> {
-    let system = world.core.system;
+    let system = world.run.system;
     if system.nodes[node].upgrade.is_none() {
-        return Err(NoEffect::NoOtherRelease { machine: world.core.machine_name(node) });
+        return Err(NoEffect::NoOtherRelease { machine: world.run.machine_name(node) });
     }
     if world.servers.wants_upgrade(node) == is_upgrade {
-        return Err(NoEffect::SameRelease { machine: world.core.machine_name(node) });
+        return Err(NoEffect::SameRelease { machine: world.run.machine_name(node) });
     }
 
     world.note_activity(Activity::Upgrade);
-    for other in world.core.machines.nodes() {
+    for other in world.run.machines.nodes() {
         if other == node || (!system.is_rolling && system.nodes[other].upgrade.is_some()) {
             // A server that is down switches at its next start.
             world.stop_server(other, Nanos::ZERO);
@@ -432,11 +432,11 @@ fn partition_links(machine_names: &[String], sides: &Sides) -> Vec<Link> {
 
 /// Returns the links that an `isolate` step cuts to separate `node` from the other nodes.
 fn isolation_links(world: &World<'_>, node: usize, isolation: Isolation) -> Vec<Link> {
-    let machines = &world.core.machines;
+    let machines = &world.run.machines;
     let mut outside: Vec<usize> = machines.nodes().filter(|other| *other != node).collect();
     // Cut only the link to the busiest of the other nodes.
     if isolation == Isolation::OneLink {
-        outside = world.traffic.busiest_first(&world.core, outside);
+        outside = world.traffic.busiest_first(&world.run, outside);
         outside.truncate(1);
     }
     let mut inside = Vec::new();
@@ -463,25 +463,25 @@ fn isolation_links(world: &World<'_>, node: usize, isolation: Isolation) -> Vec<
 /// Executes a `hold` step: suspends the thread that caused the awaited event for `duration`, while other threads run.
 /// Fails if no thread is stopped at such an event.
 fn hold_thread(world: &mut World<'_>, position: usize, node: usize, duration: Nanos) -> Result<(), NoEffect> {
-    let duration_ns = fault_end_ns(&mut world.core, duration) - world.core.cluster.now_ns();
-    if !runs_at_event(&world.core, position) || !world.core.cluster.hold(duration_ns) {
+    let duration_ns = fault_end_ns(&mut world.run, duration) - world.run.cluster.now_ns();
+    if !runs_at_event(&world.run, position) || !world.run.cluster.hold(duration_ns) {
         return Err(NoEffect::NoThreadToHold);
     }
 
-    world.function_entries.note_hold(&mut world.core, position, duration_ns);
-    let hold = Hold::new(&mut world.core, node, duration_ns);
-    world.faults.begin(&mut world.core, position, ActiveFault::Hold(hold), duration);
+    world.function_entries.note_hold(&mut world.run, position, duration_ns);
+    let hold = Hold::new(&mut world.run, node, duration_ns);
+    world.faults.begin(&mut world.run, position, ActiveFault::Hold(hold), duration);
     Ok(())
 }
 
 /// Whether the plan step at `position` executes while the thread that caused an awaited event is still stopped there.
 /// That is the case if the step waits for the event itself, or follows an `await` step without a delay.
-fn runs_at_event(core: &Core<'_>, position: usize) -> bool {
-    match &core.plan.steps[position].when {
+fn runs_at_event(run: &RunState<'_>, position: usize) -> bool {
+    match &run.plan.steps[position].when {
         When::On(_) => true,
         When::After { step, wait } => {
             // Plans number their steps from 1.
-            *wait == Nanos::ZERO && core.plan.steps[*step as usize - 1].action.step_kind() == StepKind::Await
+            *wait == Nanos::ZERO && run.plan.steps[*step as usize - 1].action.step_kind() == StepKind::Await
         }
         When::At(_) => false,
     }
@@ -490,20 +490,20 @@ fn runs_at_event(core: &Core<'_>, position: usize) -> bool {
 /// Returns the time at which a disk stall or thread suspension that starts now must end: after `duration`, but no later
 /// than the planned end of the fault phase. The limit is applied up front, because nothing can cut a stall short once a
 /// thread is waiting for it.
-fn fault_end_ns(core: &mut Core<'_>, duration: Nanos) -> u64 {
-    let phase_end_ns = core.faults_began_ns().saturating_add(core.fault_phase_length().0);
-    core.deadline_after(duration).min(phase_end_ns).max(core.cluster.now_ns())
+fn fault_end_ns(run: &mut RunState<'_>, duration: Nanos) -> u64 {
+    let phase_end_ns = run.faults_began_ns().saturating_add(run.fault_phase_length().0);
+    run.deadline_after(duration).min(phase_end_ns).max(run.cluster.now_ns())
 }
 
 /// Makes `count` of a node's disk calls fail or stall, as `effect` says, after letting `skip` matching calls pass.
 /// Returns the ID with which the fault can be removed.
 fn inject_disk_fault(
-    core: &mut Core<'_>,
+    run: &mut RunState<'_>,
     node: usize,
     effect: Effect,
     skip: u64,
     count: u64,
 ) -> Result<usize, NoEffect> {
-    let fault = Fault { effect, from_ns: core.cluster.now_ns(), skip, count };
-    core.cluster.add_disk_fault(node as HostId, fault).ok_or(NoEffect::TooManyDiskFaults)
+    let fault = Fault { effect, from_ns: run.cluster.now_ns(), skip, count };
+    run.cluster.add_disk_fault(node as HostId, fault).ok_or(NoEffect::TooManyDiskFaults)
 }

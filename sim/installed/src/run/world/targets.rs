@@ -10,8 +10,8 @@ use super::{FIRST_CLIENT, World};
 use crate::{
     log_tail::display_line,
     run::{
-        core::{Core, NoEffect, Phase, RoleError, Stop},
-        parts::commands::client_shell_program,
+        components::commands::client_shell_program,
+        state::{NoEffect, Phase, RoleError, RunState, Stop},
     },
     spec::{
         obligations::ObligationKind,
@@ -29,8 +29,8 @@ pub fn resolve_targets(
     position: usize,
     name: &str,
 ) -> Result<Result<Vec<usize>, NoEffect>, Stop> {
-    if name == OTHERS && !is_declared(&world.core, name) {
-        return Ok(peers_of_faulted(&world.core, position));
+    if name == OTHERS && !is_declared(&world.run, name) {
+        return Ok(peers_of_faulted(&world.run, position));
     }
     Ok(resolve_target(world, position, name)?.map(|node| vec![node]))
 }
@@ -38,57 +38,53 @@ pub fn resolve_targets(
 /// Resolves `name`, the `node` field of the plan step at `position`, to a node. For a role, this runs a command, and so
 /// advances simulated time. The inner error says why no node matches.
 pub fn resolve_target(world: &mut World<'_>, position: usize, name: &str) -> Result<Result<usize, NoEffect>, Stop> {
-    if let Some(&node) = world.core.machines.resolve_name(name).first() {
-        return Ok(Ok(replacement_node(&world.core, position, node).unwrap_or(node)));
+    if let Some(&node) = world.run.machines.resolve_name(name).first() {
+        return Ok(Ok(replacement_node(&world.run, position, node).unwrap_or(node)));
     }
 
-    let is_role = is_declared(&world.core, name);
+    let is_role = is_declared(&world.run, name);
     if !is_role && let Some(rank) = BUSIEST_TARGETS.iter().position(|keyword| *keyword == name) {
-        let mut candidates = world.core.machines.members();
-        candidates.retain(|node| world.servers.is_running(*node) && !world.core.system.nodes[*node].is_kept_up);
-        let busiest_first = world.traffic.busiest_first(&world.core, candidates);
+        let mut candidates = world.run.machines.members();
+        candidates.retain(|node| world.servers.is_running(*node) && !world.run.system.nodes[*node].is_kept_up);
+        let busiest_first = world.traffic.busiest_first(&world.run, candidates);
         return Ok(busiest_first.get(rank).copied().ok_or(NoEffect::TooFewMachinesUp));
     }
 
     if name == SAME {
-        let earlier_node = world.core.implied_node(position).filter(|node| !world.core.system.nodes[*node].is_kept_up);
+        let earlier_node = world.run.implied_node(position).filter(|node| !world.run.system.nodes[*node].is_kept_up);
         return Ok(earlier_node.ok_or(NoEffect::NoEarlierMachine));
     }
     match name {
-        FAULTED if !is_role => Ok(faulted_node(&world.core, position).and_then(|node| member(&world.core, node))),
-        OTHERS if !is_role => Ok(peers_of_faulted(&world.core, position).map(|peers| peers[0])),
+        FAULTED if !is_role => Ok(faulted_node(&world.run, position).and_then(|node| member(&world.run, node))),
+        OTHERS if !is_role => Ok(peers_of_faulted(&world.run, position).map(|peers| peers[0])),
         _ => Ok(resolve_role(world, name)?.map_err(NoEffect::Role)),
     }
 }
 
 /// Whether the system file has a machine or a role with this name, which then takes precedence over a keyword.
-fn is_declared(core: &Core<'_>, name: &str) -> bool {
-    !core.machines.resolve_name(name).is_empty() || core.system.operator.roles.iter().any(|(role, _)| role == name)
+fn is_declared(run: &RunState<'_>, name: &str) -> bool {
+    !run.machines.resolve_name(name).is_empty() || run.system.operator.roles.iter().any(|(role, _)| role == name)
 }
 
 /// Returns the node that the last fault hit, among the steps that lead up to the one at `position`.
-fn faulted_node(core: &Core<'_>, position: usize) -> Result<usize, NoEffect> {
+fn faulted_node(run: &RunState<'_>, position: usize) -> Result<usize, NoEffect> {
     let is_fault = |step: &usize| {
-        let kind = core.plan.steps[*step].action.step_kind();
+        let kind = run.plan.steps[*step].action.step_kind();
         !kind.is_passive() && ![StepKind::Admin, StepKind::Upgrade].contains(&kind)
     };
-    let mut earlier = std::iter::successors(core.preceding_step(position), |step| core.preceding_step(*step));
-    let node = earlier.find(is_fault).and_then(|fault| core.affected_node(fault));
-    node.filter(|node| !core.system.nodes[*node].is_kept_up).ok_or(NoEffect::NoEarlierMachine)
+    let mut earlier = std::iter::successors(run.preceding_step(position), |step| run.preceding_step(*step));
+    let node = earlier.find(is_fault).and_then(|fault| run.affected_node(fault));
+    node.filter(|node| !run.system.nodes[*node].is_kept_up).ok_or(NoEffect::NoEarlierMachine)
 }
 
 /// A fault may have hit a spare machine that has left again since.
-fn member(core: &Core<'_>, node: usize) -> Result<usize, NoEffect> {
-    if core.machines.is_absent(node) {
-        Err(NoEffect::MachineLost { machine: core.machine_name(node) })
-    } else {
-        Ok(node)
-    }
+fn member(run: &RunState<'_>, node: usize) -> Result<usize, NoEffect> {
+    if run.machines.is_absent(node) { Err(NoEffect::MachineLost { machine: run.machine_name(node) }) } else { Ok(node) }
 }
 
 /// Returns at least one node.
-fn peers_of_faulted(core: &Core<'_>, position: usize) -> Result<Vec<usize>, NoEffect> {
-    let peers = core.machines.peers(faulted_node(core, position)?);
+fn peers_of_faulted(run: &RunState<'_>, position: usize) -> Result<Vec<usize>, NoEffect> {
+    let peers = run.machines.peers(faulted_node(run, position)?);
     if peers.is_empty() { Err(NoEffect::TooFewMachinesUp) } else { Ok(peers) }
 }
 
@@ -97,40 +93,40 @@ fn peers_of_faulted(core: &Core<'_>, position: usize) -> Result<Vec<usize>, NoEf
 /// target.
 ///
 /// Random plans name only the original nodes. Without this redirection, no fault would test the data after a restore.
-fn replacement_node(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
-    let kind = core.plan.steps[position].action.step_kind();
-    let nodes = &core.system.nodes;
+fn replacement_node(run: &RunState<'_>, position: usize, node: usize) -> Option<usize> {
+    let kind = run.plan.steps[position].action.step_kind();
+    let nodes = &run.system.nodes;
     // Passive steps are not faults. The other three kinds depend on the named node's admin commands, release or files.
     let needs_named_node = kind.is_passive() || [StepKind::Admin, StepKind::Upgrade, StepKind::Damage].contains(&kind);
-    let mut data_nodes = core.machines.data_nodes();
+    let mut data_nodes = run.machines.data_nodes();
     if needs_named_node || data_nodes.iter().any(|data_node| !nodes[*data_node].is_spare) {
         return None;
     }
 
     data_nodes.retain(|data_node| !nodes[*data_node].is_kept_up);
-    let original_rank = core.system.data_nodes().iter().position(|original| *original == node)?;
+    let original_rank = run.system.data_nodes().iter().position(|original| *original == node)?;
     data_nodes.into_iter().cycle().nth(original_rank)
 }
 
 /// Finds the node that currently has a role, such as `leader`. It runs the user's command for that role on the machine
 /// for admin commands, and returns the node whose name the command prints.
 pub fn resolve_role(world: &mut World<'_>, name: &str) -> Result<Result<usize, RoleError>, Stop> {
-    let (_, command) = world.core.system.operator.roles.iter().find(|(role, _)| role == name).expect("a role");
-    let program = client_shell_program(&world.core.machines, command, FIRST_CLIENT);
-    let output = match world.run_command(world.core.machines.operator(), &program, ROLE_COMMAND_TIMEOUT)? {
+    let (_, command) = world.run.system.operator.roles.iter().find(|(role, _)| role == name).expect("a role");
+    let program = client_shell_program(&world.run.machines, command, FIRST_CLIENT);
+    let output = match world.run_command(world.run.machines.operator(), &program, ROLE_COMMAND_TIMEOUT)? {
         Ok(output) => output,
         Err(source) => return Ok(Err(RoleError::CommandFailed { role: name.to_owned(), source })),
     };
 
-    let Some(node) = world.core.system.nodes.iter().position(|node| node.name == output.trim()) else {
+    let Some(node) = world.run.system.nodes.iter().position(|node| node.name == output.trim()) else {
         let role = name.to_owned();
         return Ok(Err(match output.trim() {
             "" => RoleError::Vacant { role },
             other => RoleError::UnknownMachine { role, printed: display_line(other) },
         }));
     };
-    if world.core.phase() >= Phase::Work {
-        world.core.obligations.meet(ObligationKind::Role.named(name));
+    if world.run.phase() >= Phase::Work {
+        world.run.obligations.meet(ObligationKind::Role.named(name));
     }
     Ok(Ok(node))
 }

@@ -13,8 +13,8 @@ use crate::{
     check::PROGRAMS_GO_ON,
     facts::Fact,
     run::{
-        core::{Phase, event_feed::FeedEvent},
-        parts::servers::ServerFailure,
+        components::servers::ServerFailure,
+        state::{Phase, event_feed::FeedEvent},
     },
     spec::Installed,
 };
@@ -34,31 +34,31 @@ impl World<'_> {
 
     /// Returns the events that invariants read, and collects no more.
     pub fn close_event_feed(&mut self) -> Vec<FeedEvent> {
-        self.core.event_feed.close()
+        self.run.event_feed.close()
     }
 
     /// Returns the panics and crashes that servers have recovered from so far, or whose signal handlers still hang.
     pub fn server_failures(&mut self) -> Vec<ServerFailure> {
-        if self.core.phase() > Phase::Start {
-            for node in self.core.machines.nodes() {
-                self.core.cluster.find_stuck_crash_handlers(node as HostId);
+        if self.run.phase() > Phase::Start {
+            for node in self.run.machines.nodes() {
+                self.run.cluster.find_stuck_crash_handlers(node as HostId);
             }
             // This fails only if the logs exceed their limit, and the run is over anyway.
             let _ = dispatch::handle_deaths(self);
         }
         let (servers, mut context) = self.servers_with_context();
         servers.poll_thread_failures(&mut context);
-        servers.withheld_failures(context.core)
+        servers.withheld_failures(context.run)
     }
 
     /// Adds the withheld failures to a run that is over. Returns whether one of them became its verdict.
     pub fn report_withheld(&mut self, mut failures: Vec<ServerFailure>, without_violation: WithoutViolation) -> bool {
-        if failures.is_empty() && self.withheld.is_empty() && !self.core.recorder.has_later_violations() {
+        if failures.is_empty() && self.withheld.is_empty() && !self.run.recorder.has_later_violations() {
             return false;
         }
         let end = self.stamp();
-        self.core.recorder.finish(end);
-        if let Some(violation) = self.core.recorder.violation()
+        self.run.recorder.finish(end);
+        if let Some(violation) = self.run.recorder.violation()
             && let Some(node) = violation.node
         {
             failures.retain(|failure| !failure.is_quoted_in(node.into(), &violation.detail));
@@ -68,8 +68,8 @@ impl World<'_> {
         for ServerFailure { node, at_ns, termination, .. } in &failures {
             withheld.push(self.withheld_failure(PROGRAMS_GO_ON, *node, *at_ns, termination.to_fact()));
         }
-        let is_new = |fingerprint: &str| !may_accept(&self.core.system.known, fingerprint);
-        let lead_ns = self.core.recorder.add_withheld(withheld, end, without_violation, &is_new);
+        let is_new = |fingerprint: &str| !may_accept(&self.run.system.known, fingerprint);
+        let lead_ns = self.run.recorder.add_withheld(withheld, end, without_violation, &is_new);
         if lead_ns.is_some() {
             self.servers.set_verdict(failures.iter().find(|failure| Some(failure.at_ns) == lead_ns));
         }
@@ -77,8 +77,8 @@ impl World<'_> {
     }
 
     fn withheld_failure(&self, check: &'static str, node: usize, at_ns: u64, fact: Fact) -> WithheldFailure<Installed> {
-        let is_node = self.core.machines.nodes().contains(&node);
-        let start_count = if is_node { self.core.start_count(node) } else { 1 };
+        let is_node = self.run.machines.nodes().contains(&node);
+        let start_count = if is_node { self.run.start_count(node) } else { 1 };
         WithheldFailure::new(check, node as NodeId, start_count, at_ns, Body::Node(fact))
     }
 }

@@ -15,13 +15,13 @@ use machine::{
 use super::{World, data::DataAccess};
 use crate::{
     run::{
-        core::{Core, Stop},
-        parts::{
+        components::{
             assertions::Assertions,
             clients::Clients,
             programs::{ClientId, Programs},
             servers::Servers,
         },
+        state::{RunState, Stop},
     },
     spec::{Installed, SystemFile, declared::Declared, operator::Admin},
 };
@@ -71,7 +71,7 @@ pub trait Workload: Declared {
 
     /// Kills one of this workload's clients. A workload overrides this if it must also update its own state.
     fn kill_client(&self, world: &mut World<'_>, client: ClientId) {
-        world.clients.kill(&mut world.core, client);
+        world.clients.kill(&mut world.run, client);
     }
 
     /// Reacts to something that happened elsewhere in the run, such as a fault or a wiped disk.
@@ -220,7 +220,7 @@ impl WorkloadStates {
 
 /// The parts of the world that a workload can use while it also borrows its own state mutably.
 pub struct WorkloadContext<'w, 'a> {
-    pub core: &'w mut Core<'a>,
+    pub run: &'w mut RunState<'a>,
     pub programs: &'w mut Programs,
     pub clients: &'w mut Clients,
     pub assertions: &'w mut Assertions,
@@ -233,7 +233,7 @@ const EXPECT_STATE_ADDED: &str = "the workload has added its state";
 impl<'a> World<'a> {
     /// The workloads of the system file. The iterator does not borrow the world, so each one can be called with it.
     pub fn workloads(&self) -> impl Iterator<Item = &'a dyn Workload> + use<'a> {
-        self.core.system.workloads.iter().map(|workload| &**workload)
+        self.run.system.workloads.iter().map(|workload| &**workload)
     }
 
     /// Returns the workload with this name. Panics if the system file has none.
@@ -313,13 +313,13 @@ impl<'a> World<'a> {
     /// Borrows the workload state of type `T` together with the parts of the world that its methods need. Panics if the
     /// state was not registered.
     pub fn state_with_context<T: Any>(&mut self) -> (&mut T, WorkloadContext<'_, 'a>) {
-        let Self { core, programs, clients, assertions, servers, states, .. } = self;
-        (states.find_mut().expect(EXPECT_STATE_ADDED), WorkloadContext { core, programs, clients, assertions, servers })
+        let Self { run, programs, clients, assertions, servers, states, .. } = self;
+        (states.find_mut().expect(EXPECT_STATE_ADDED), WorkloadContext { run, programs, clients, assertions, servers })
     }
 
     /// Borrows the parts of the world that workloads use directly, without any workload's state.
     pub fn workload_context(&mut self) -> WorkloadContext<'_, 'a> {
-        let Self { core, programs, clients, assertions, servers, .. } = self;
-        WorkloadContext { core, programs, clients, assertions, servers }
+        let Self { run, programs, clients, assertions, servers, .. } = self;
+        WorkloadContext { run, programs, clients, assertions, servers }
     }
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::{Build, RECORDER_NAME, RecordedCall, ensure_directory, runner, tool_error, with_network};
 use crate::{
-    run::{core::WithPath as _, workloads::test::compile_error::BuildError},
+    run::{state::WithPath as _, workloads::test::compile_error::BuildError},
     runners::{BuildTool, TestPart, rust_program_name},
     spec::test::shell_join,
 };

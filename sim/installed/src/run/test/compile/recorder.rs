@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{Build, go};
 use crate::{
     run::{
-        core::{IoError, WithPath as _},
+        state::{IoError, WithPath as _},
         workloads::test::compile_error::BuildError,
     },
     runners::BuildTool,

@@ -15,7 +15,7 @@ use harness::{Plan, Seed, Stream, plan::Nanos, plan::vocabulary::HAND_WRITTEN};
 
 use crate::{
     client::orders::{KeyOperation, Order, OrderStart, Request, RequestAction},
-    run::parts::clients::{ORDER_LEAD_TIME, ORDER_LIFETIME},
+    run::components::clients::{ORDER_LEAD_TIME, ORDER_LIFETIME},
     spec::{Installed, knobs, machines::Machines},
 };
 

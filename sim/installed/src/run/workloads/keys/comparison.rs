@@ -14,7 +14,7 @@ use crate::{
     client::orders::KeyOperation,
     facts::Fact,
     run::{
-        core::{Core, Stop},
+        state::{RunState, Stop},
         world::{
             World,
             data::{Agreement, Comparison, ComparisonPurpose},
@@ -52,7 +52,7 @@ pub fn begin(world: &World<'_>, purpose: ComparisonPurpose) -> Option<Box<dyn Co
         return None;
     };
     let nodes =
-        if purpose == ComparisonPurpose::Check { nodes_for_check_step(world.core(), &method) } else { data_nodes };
+        if purpose == ComparisonPurpose::Check { nodes_for_check_step(world.run(), &method) } else { data_nodes };
     let reader = ReplicaReader::new(&method, nodes);
     Some(Box::new(KeyComparison { purpose, method, reader }))
 }
@@ -61,15 +61,15 @@ pub fn begin(world: &World<'_>, purpose: ComparisonPurpose) -> Option<Box<dyn Co
 ///
 /// These are all nodes that store data. Only a random plan without `dump` and shards reads a single node, because it
 /// has many such steps. That node rotates with the seed and with each restart.
-fn nodes_for_check_step(core: &Core<'_>, method: &ReadMethod) -> Vec<usize> {
-    let data_nodes = core.machines.data_nodes();
-    let is_sharded = data_nodes.iter().any(|node| core.system.nodes[*node].stores == StoredData::Part);
-    if matches!(method, ReadMethod::Dump) || is_sharded || knobs::is_hand_written(core.plan) {
+fn nodes_for_check_step(run: &RunState<'_>, method: &ReadMethod) -> Vec<usize> {
+    let data_nodes = run.machines.data_nodes();
+    let is_sharded = data_nodes.iter().any(|node| run.system.nodes[*node].stores == StoredData::Part);
+    if matches!(method, ReadMethod::Dump) || is_sharded || knobs::is_hand_written(run.plan) {
         return data_nodes;
     }
-    let starts: u32 = data_nodes.iter().map(|node| core.start_count(*node)).sum();
+    let starts: u32 = data_nodes.iter().map(|node| run.start_count(*node)).sum();
     // 60 is divisible by each cluster size up to 6, so the seed picks each of those nodes equally often.
-    let rotation = (core.plan.seed % 60 + u64::from(starts)) as usize;
+    let rotation = (run.plan.seed % 60 + u64::from(starts)) as usize;
     vec![data_nodes[rotation % data_nodes.len()]]
 }
 

@@ -22,12 +22,12 @@ use crate::{
         json_to_text,
     },
     run::{
-        core::{CommandError, Phase, Stop, fail},
-        parts::{
+        components::{
             clients::{CLIENT_RESPONSE_TIMEOUT, OperationError, any_client_contacted},
             commands::client_shell_program,
         },
-        script::requests::{QueryError, request_batch},
+        phases::requests::{QueryError, request_batch},
+        state::{CommandError, Phase, Stop, fail},
         world::{FIRST_CLIENT, WHOLE_SYSTEM, World, answers::Answers},
     },
     spec::{
@@ -293,10 +293,10 @@ impl ReplicaReader {
     /// Builds the event that lists the keys that each machine itself returned, and the number of machines that must
     /// store each key. Returns `None` if none of the nodes is a shard.
     fn shards_fact(&self, world: &World<'_>) -> Option<Fact> {
-        let core = world.core();
+        let run = world.run();
         let entries_of_nodes = |stores: StoredData| -> Vec<(String, Entries)> {
-            let nodes = self.nodes.iter().filter(|(node, _)| core.system.nodes[**node].stores == stores);
-            nodes.map(|(node, progress)| (core.machine_name(*node), encode_entries(&progress.contents))).collect()
+            let nodes = self.nodes.iter().filter(|(node, _)| run.system.nodes[**node].stores == stores);
+            nodes.map(|(node, progress)| (run.machine_name(*node), encode_entries(&progress.contents))).collect()
         };
         let shards = entries_of_nodes(StoredData::Part);
         if shards.is_empty() {
@@ -304,10 +304,10 @@ impl ReplicaReader {
         }
 
         // Replicas are only counted after the faults. Each machine that a step removed for good may have held one.
-        let removed_nodes = core.system.data_nodes().len().saturating_sub(self.nodes.len()) as u64;
-        let counts_replicas = core.phase() == Phase::Healed && key_clients(world).has_history();
+        let removed_nodes = run.system.data_nodes().len().saturating_sub(self.nodes.len()) as u64;
+        let counts_replicas = run.phase() == Phase::Healed && key_clients(world).has_history();
         let required_replicas =
-            if counts_replicas { core.system.client.replicas_min.saturating_sub(removed_nodes) } else { 0 };
+            if counts_replicas { run.system.client.replicas_min.saturating_sub(removed_nodes) } else { 0 };
         Some(Fact::Parts { parts: shards, whole: entries_of_nodes(StoredData::All), copies: required_replicas })
     }
 }
@@ -380,7 +380,7 @@ fn read_node(
     };
 
     if is_from_client {
-        if result.is_ok() && !any_client_contacted(world.core(), node) {
+        if result.is_ok() && !any_client_contacted(world.run(), node) {
             let node_name = world.machine_name(node);
             world.record_gap(CoverageGap::CopyNotAsked.with(&[&node_name, method.command_name()]));
         }

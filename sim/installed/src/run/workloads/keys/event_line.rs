@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::{
     facts::{Completion, KeyFunction, frozen::MISMATCH},
     log_tail::display_line,
-    run::core::{Stop, fail},
+    run::state::{Stop, fail},
 };
 
 /// The `type` field of a client's event: the start of an operation, or one of its three possible outcomes.

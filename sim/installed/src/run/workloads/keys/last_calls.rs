@@ -12,9 +12,9 @@ use super::{
 use crate::{
     client::orders::KeyOperation,
     run::{
-        core::Stop,
-        parts::clients::OperationError,
-        script::last_calls::{CallFailure, require_function},
+        components::clients::OperationError,
+        phases::last_calls::{CallFailure, require_function},
+        state::Stop,
         world::World,
     },
 };

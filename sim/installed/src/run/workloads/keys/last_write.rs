@@ -19,12 +19,12 @@ use crate::{
         frozen::{self, FrozenText, NoRecovery},
     },
     run::{
-        core::{Stop, fail},
-        parts::clients::{CLIENT_RESPONSE_TIMEOUT, OperationError},
-        script::{
+        components::clients::{CLIENT_RESPONSE_TIMEOUT, OperationError},
+        phases::{
             recovery::report_no_recovery,
             requests::{kill_client, request_one},
         },
+        state::{Stop, fail},
         world::{FIRST_CLIENT, World},
     },
     spec::obligations::ObligationKind,

@@ -11,7 +11,7 @@ use crate::{
         ClientCommands,
         orders::{KeyOperation, Order},
     },
-    run::parts::commands::{builtin_client_program, client_shell_program},
+    run::components::commands::{builtin_client_program, client_shell_program},
     spec::machines::Machines,
 };
 

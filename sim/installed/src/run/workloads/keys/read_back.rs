@@ -15,7 +15,7 @@ use crate::{
         Fact,
         frozen::{FrozenText as _, NoRecovery},
     },
-    run::{core::Stop, parts::clients::OperationError, script::recovery::report_no_recovery, world::World},
+    run::{components::clients::OperationError, phases::recovery::report_no_recovery, state::Stop, world::World},
     spec::{settings::StoredData, terms::CoverageGap},
 };
 

@@ -19,15 +19,15 @@ use crate::{
         frozen::{self, FrozenText, NoRecovery},
     },
     run::{
-        core::{CommandError, Stop, fail},
-        parts::{
+        components::{
             clients::{CLIENT_RESPONSE_TIMEOUT, any_client_contacted},
             commands::client_shell_program,
         },
-        script::{
+        phases::{
             recovery::{remove_if_damaged, report_no_recovery},
             requests::QueryError,
         },
+        state::{CommandError, Stop, fail},
         world::{FIRST_CLIENT, WHOLE_SYSTEM, World},
     },
     spec::obligations::ObligationKind,
@@ -53,7 +53,7 @@ impl FrozenText for VerifyError {
 pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
     let system = world.system();
     // If the fault phase ended early, the clients' last orders may still last until its planned end.
-    let planned_end_ns = world.core().faults_began_ns().saturating_add(world.core().fault_phase_length().0);
+    let planned_end_ns = world.run().faults_began_ns().saturating_add(world.run().fault_phase_length().0);
     let end_ns = world.now_ns().max(planned_end_ns);
     let until_ns = end_ns.saturating_add(system.client.timeout.0).saturating_add(system.limits.recovery.0);
     world.run_until(until_ns, &|world| key_clients(world).are_all_idle(world.clients()))?;
@@ -156,7 +156,7 @@ pub fn verify(world: &mut World<'_>) -> Result<(), Stop> {
     let verdict = world.run_command(host, &program, CLIENT_RESPONSE_TIMEOUT)?.map(drop).map_err(VerifyError);
 
     world.obligations().meet(ObligationKind::Verify.named(""));
-    let has_contacted_node = world.machines().nodes().any(|node| any_client_contacted(world.core(), node));
+    let has_contacted_node = world.machines().nodes().any(|node| any_client_contacted(world.run(), node));
     world.note_test_activity(has_contacted_node);
     world.record_verdict(host, verdict)
 }

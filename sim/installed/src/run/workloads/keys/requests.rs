@@ -10,9 +10,9 @@ use crate::{
     client::orders::{KeyOperation, RequestAction},
     facts::json_to_text,
     run::{
-        core::Stop,
-        parts::clients::{CLIENT_RESPONSE_TIMEOUT, OperationError},
-        script::requests::request_one,
+        components::clients::{CLIENT_RESPONSE_TIMEOUT, OperationError},
+        phases::requests::request_one,
+        state::Stop,
         world::World,
     },
 };

@@ -27,13 +27,13 @@ use crate::{
     facts::{CAS_MISMATCH, Completion, KeyFunction, Operation, json_to_text},
     log_tail::display_line,
     run::{
-        core::{Core, Phase, Stop, fail},
-        parts::{
+        components::{
             clients::{self, Clients, OperationCounts, OperationError, record_verdict},
             programs::{fail_command_not_found, is_command_not_found},
             successes::FinishedCall,
             traffic,
         },
+        state::{Phase, RunState, Stop, fail},
         world::{
             FIRST_CLIENT,
             workload::{OutputLine, WorkloadContext},
@@ -220,9 +220,9 @@ impl KeyClients {
 
     /// Starts the `count` clients that `[client]` asks for, one on each client machine.
     pub fn start_workload_clients(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
-        context.core.cluster.wire.forget_contacts();
-        for number in 0..context.core.system.client.count as usize {
-            self.start(context, number, programs::client_program(&context.core.machines, number))?;
+        context.run.cluster.wire.forget_contacts();
+        for number in 0..context.run.system.client.count as usize {
+            self.start(context, number, programs::client_program(&context.run.machines, number))?;
             self.clients[number].is_workload_client = true;
             self.clients[number].is_recorded = true;
         }
@@ -237,22 +237,22 @@ impl KeyClients {
         if !self.do_workload_clients_take_orders() {
             return Ok(());
         }
-        let config = &context.core.system.client;
+        let config = &context.run.system.client;
         let count = config.count as usize;
         for number in count..count * self.generator.processes_per_client() {
-            let program = programs::client_program(&context.core.machines, number);
+            let program = programs::client_program(&context.run.machines, number);
             let client = self.start(context, number % count, program)?;
             self.clients[client].is_extra = true;
         }
 
-        if steps::has_check(context.core.plan)
-            && context.core.machines.has_operator()
+        if steps::has_check(context.run.plan)
+            && context.run.machines.has_operator()
             && config.dump.is_none()
             && (config.read.is_some() || self.any_supports(KeyOperation::Read))
         {
             let program = match config.read {
-                Some(_) => programs::shell_command_client(&context.core.machines, FIRST_CLIENT, Vec::new()),
-                None => programs::client_program(&context.core.machines, FIRST_CLIENT),
+                Some(_) => programs::shell_command_client(&context.run.machines, FIRST_CLIENT, Vec::new()),
+                None => programs::client_program(&context.run.machines, FIRST_CLIENT),
             };
             // The machine for admin commands comes right after the last client machine.
             self.check_reader = Some(self.start(context, count, program)?);
@@ -269,8 +269,8 @@ impl KeyClients {
         program: Program,
     ) -> Result<usize, Stop> {
         let client = self.clients.len();
-        let host = context.core.machines.client(machine);
-        context.clients.start(context.core, context.programs, (client_id(client), host), program, None)?;
+        let host = context.run.machines.client(machine);
+        context.clients.start(context.run, context.programs, (client_id(client), host), program, None)?;
         self.clients.push(KeyClient::default());
         Ok(client)
     }
@@ -287,7 +287,7 @@ impl KeyClients {
         kind: KeyOperation,
         wants_new_connections: bool,
     ) -> Result<Option<QueryClient>, Stop> {
-        let config = &context.core.system.client;
+        let config = &context.run.system.client;
         let query_program = match (kind, &config.read, &config.command) {
             (KeyOperation::Read, Some(_), Some(_)) => QueryProgram::ReadCommand,
             _ => QueryProgram::WorkloadClient,
@@ -313,9 +313,9 @@ impl KeyClients {
         }
 
         if let Some(previous) = previous {
-            context.clients.kill(context.core, client_id(previous));
+            context.clients.kill(context.run, client_id(previous));
         }
-        let machines = &context.core.machines;
+        let machines = &context.run.machines;
         let program = match query_program {
             QueryProgram::ReadCommand => programs::shell_command_client(machines, first_capable, Vec::new()),
             QueryProgram::WorkloadClient => programs::client_program(machines, first_capable),
@@ -327,32 +327,31 @@ impl KeyClients {
 
     /// Tops up a client's queue of random operations, so that it never has to wait for the run. Does nothing outside
     /// the fault phase, or for a client that chooses its own operations or only serves the run's own queries.
-    pub fn send_orders(&mut self, core: &mut Core<'_>, clients: &mut Clients, client: usize) -> Result<(), Stop> {
+    pub fn send_orders(&mut self, run: &mut RunState<'_>, clients: &mut Clients, client: usize) -> Result<(), Stop> {
         let id = client_id(client);
-        let now_ns = core.now_ns();
-        let is_fault_phase =
-            core.phase() == Phase::Work && now_ns - core.faults_began_ns() < core.fault_phase_length().0;
+        let now_ns = run.now_ns();
+        let is_fault_phase = run.phase() == Phase::Work && now_ns - run.faults_began_ns() < run.fault_phase_length().0;
         let state = &self.clients[client];
         let Some(kinds) = state.supported_kinds.as_deref() else { return Ok(()) };
         if !is_fault_phase || !state.is_workload_client || kinds.is_empty() {
             return Ok(());
         }
 
-        let phase = FaultPhase { began_ns: core.faults_began_ns(), length: core.fault_phase_length() };
+        let phase = FaultPhase { began_ns: run.faults_began_ns(), length: run.fault_phase_length() };
         if self.generator.uses_rounds() {
-            let reachable = traffic::reachable_data_nodes(core, clients.get(id).host());
-            let reachable_nodes = &core.machines.names_of(reachable);
+            let reachable = traffic::reachable_data_nodes(run, clients.get(id).host());
+            let reachable_nodes = &run.machines.names_of(reachable);
             loop {
                 let unfinished_orders = clients.get(id).unfinished_orders();
                 let recipient = RoundClient { index: client, kinds, reachable_nodes, unfinished_orders };
-                let Some(orders) = self.generator.next_round(&core.machines, recipient, phase, now_ns) else { break };
+                let Some(orders) = self.generator.next_round(&run.machines, recipient, phase, now_ns) else { break };
                 for order in &orders {
                     clients.send_order(id, Some(order))?;
                 }
             }
         } else {
             while clients.get(id).unfinished_orders() < QUEUED_ORDERS {
-                let mut order = self.generator.next_burst(&core.machines, client, kinds, phase, now_ns);
+                let mut order = self.generator.next_burst(&run.machines, client, kinds, phase, now_ns);
                 if clients.get(id).unfinished_orders() == 0 {
                     order.start = OrderStart::Pause(0.0);
                 }
@@ -368,12 +367,12 @@ impl KeyClients {
     /// that fails without ever having worked points to a setup mistake, and stops the run without a verdict.
     pub fn handle_exit(
         &self,
-        core: &mut Core<'_>,
+        run: &mut RunState<'_>,
         clients: &mut Clients,
         client: usize,
         status: ExitStatus,
     ) -> Result<(), Stop> {
-        let has_talked = clients.ever_contacted_node(core);
+        let has_talked = clients.ever_contacted_node(run);
         let has_succeeded = operation_counts(clients).any(|(_, counts)| counts.succeeded > 0);
         if !self.clients[client].is_workload_client {
             return Ok(());
@@ -384,7 +383,7 @@ impl KeyClients {
             return fail_command_not_found("`command` of the client", &exit.to_string());
         }
 
-        let is_user_program = core.system.client.command.is_some();
+        let is_user_program = run.system.client.command.is_some();
         let should_print_operations = process.has_imported() || self.has_operations(client);
         let never_worked = !has_talked || (should_print_operations && !has_succeeded);
         if !status.success() && (never_worked || !is_user_program) {
@@ -394,14 +393,14 @@ impl KeyClients {
             return Ok(());
         }
         let verdict = if status.success() { Ok(()) } else { Err(exit) };
-        record_verdict(core, process.host(), verdict)
+        record_verdict(run, process.host(), verdict)
     }
 
     /// Handles a line of a client's output, which may report an operation or be a protocol message, such as a request
     /// for more operations. Returns false if it is ordinary output that belongs in the log.
     pub fn handle_line(
         &mut self,
-        core: &mut Core<'_>,
+        run: &mut RunState<'_>,
         clients: &mut Clients,
         client: usize,
         printed: &OutputLine<'_>,
@@ -410,7 +409,7 @@ impl KeyClients {
             let Some(notice) = clients.handle_line(client_id(client), printed.line, printed.at_ns) else {
                 return Ok(printed.line.is_empty());
             };
-            self.handle_notice(core, clients, client, notice)?;
+            self.handle_notice(run, clients, client, notice)?;
             return Ok(true);
         };
         let operation = match event.completion() {
@@ -419,13 +418,13 @@ impl KeyClients {
                 // the success rate. A program that chooses its own operations may finish before the faults, so its
                 // operations count.
                 let counts_for_success_rate =
-                    core.phase() == Phase::Work || (core.phase() == Phase::Trial && !self.takes_orders(client));
+                    run.phase() == Phase::Work || (run.phase() == Phase::Trial && !self.takes_orders(client));
                 self.begin_operation(clients, client, event, printed, counts_for_success_rate && printed.is_calm)?
             }
-            Some(answer) => self.end_operation(core, clients, client, answer, event, printed)?,
+            Some(answer) => self.end_operation(run, clients, client, answer, event, printed)?,
         };
         if let Some(operation) = operation {
-            core.record_operation(clients.get(client_id(client)).host(), printed.at_ns, operation);
+            run.record_operation(clients.get(client_id(client)).host(), printed.at_ns, operation);
         }
         Ok(true)
     }
@@ -434,7 +433,7 @@ impl KeyClients {
     /// this sends it more operations.
     fn handle_notice(
         &mut self,
-        core: &mut Core<'_>,
+        run: &mut RunState<'_>,
         clients: &mut Clients,
         client: usize,
         notice: Notice,
@@ -450,7 +449,7 @@ impl KeyClients {
                 state.is_recorded = true;
             }
         }
-        self.send_orders(core, clients, client)
+        self.send_orders(run, clients, client)
     }
 
     /// Validates and tracks the start of a client's operation. Returns the event to add to the history, or `None` if
@@ -491,7 +490,7 @@ impl KeyClients {
     /// Returns the event to add to the history, if the operation's start was recorded.
     fn end_operation(
         &mut self,
-        core: &mut Core<'_>,
+        run: &mut RunState<'_>,
         clients: &mut Clients,
         client: usize,
         answer: Completion,
@@ -510,7 +509,7 @@ impl KeyClients {
         }
         // A successful operation cannot take zero time, so the client buffered its output. That is harmless with one
         // client, but ordering the operations of several clients needs their true times.
-        if pending.began_ns == at_ns && answer == Completion::Ok && core.system.client.count > 1 {
+        if pending.began_ns == at_ns && answer == Completion::Ok && run.system.client.count > 1 {
             return event_line::reject(line, "it came together with its `invoke`; flush the output after each line");
         }
 
@@ -522,7 +521,7 @@ impl KeyClients {
 
         // During the fault phase, the run only waits for the reads of a `check` step.
         let is_check_reader = self.check_reader == Some(client);
-        if core.phase() != Phase::Work || is_check_reader {
+        if run.phase() != Phase::Work || is_check_reader {
             let reply = if answer == Completion::Ok {
                 Ok(value.clone())
             } else {
@@ -535,7 +534,7 @@ impl KeyClients {
             clients.push_reply(id, reply);
         }
         if let Some(error) = &error {
-            core.print_log_line(Some(clients.get(id).host()), || format!("<{} fails> {error}", function.as_str()));
+            run.print_log_line(Some(clients.get(id).host()), || format!("<{} fails> {error}", function.as_str()));
         }
 
         // The reads of a `check` step say nothing about whether the workload clients still work.
@@ -543,7 +542,7 @@ impl KeyClients {
             let name = if pending.is_removal { KeyOperation::Remove.as_str() } else { function.as_str() };
             let has_worked = counter_key(function).has_worked(answer);
             let call = FinishedCall { began_ns: pending.began_ns, was_healthy: pending.is_calm, has_worked };
-            clients.count_call(core, ObligationKind::Function.qualified(name, KEY_WORKLOAD), &call);
+            clients.count_call(run, ObligationKind::Function.qualified(name, KEY_WORKLOAD), &call);
         }
 
         let Some(number) = pending.number else { return Ok(None) };

@@ -11,8 +11,8 @@ use crate::{
     facts::KeyFunction,
     log_tail::display_line,
     run::{
-        core::{Stop, fail},
-        script::{evidence, sufficiency::fail_as_unarmed},
+        phases::{evidence, sufficiency::fail_as_unarmed},
+        state::{Stop, fail},
         world::World,
     },
     spec::terms::{CoverageGap, UnmetReason},

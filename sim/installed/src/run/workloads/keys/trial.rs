@@ -22,9 +22,9 @@ use crate::{
     facts::{Fact, KeyFunction},
     log_tail::display_line,
     run::{
-        core::{BACKGROUND_POLL_INTERVAL, Stop, fail},
-        parts::clients::OperationCounts,
-        script::requests::QueryError,
+        components::clients::OperationCounts,
+        phases::requests::QueryError,
+        state::{BACKGROUND_POLL_INTERVAL, Stop, fail},
         world::{FIRST_CLIENT, WHOLE_SYSTEM, World},
     },
     spec::settings::StoredData,

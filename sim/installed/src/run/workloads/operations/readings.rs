@@ -24,9 +24,9 @@ use crate::{
     },
     facts::{Fact, LineChange, excuse::Excused},
     run::{
-        core::{CommandError, Core, Phase, Stop, Task, fail},
-        parts::invariants::{VIOLATION_EXIT_CODE, nodes_to_query},
-        script::{recovery::remove_if_damaged, requests::QueryError, server_recovery::await_servers},
+        components::invariants::{VIOLATION_EXIT_CODE, nodes_to_query},
+        phases::{recovery::remove_if_damaged, requests::QueryError, server_recovery::await_servers},
+        state::{CommandError, Phase, RunState, Stop, Task, fail},
         world::World,
     },
     spec::{
@@ -145,7 +145,7 @@ fn grade_reading(
     let mismatches = find_mismatches(world, invariant_index, &reading.replicas, reading.unix_time, allowed);
     if !mismatches.is_empty() {
         wrong_since.get_or_insert(reading.unix_time);
-        return if may_all_be_known(world.core(), config, &mismatches) {
+        return if may_all_be_known(world.run(), config, &mismatches) {
             Grade::OnlyKnownDifferences
         } else {
             Grade::Wrong
@@ -191,7 +191,7 @@ pub fn check_reading(
 /// The number of faults, admin tasks and server starts so far. If it is the same at two readings of a `survives`
 /// invariant, nothing happened in between that the data had to survive.
 pub fn activity_count(world: &World<'_>) -> u64 {
-    let starts: u64 = world.machines().nodes().map(|node| u64::from(world.core().start_count(node))).sum();
+    let starts: u64 = world.machines().nodes().map(|node| u64::from(world.run().start_count(node))).sum();
     disturbance_count(world) + starts
 }
 
@@ -223,21 +223,21 @@ pub fn has_node_in_mixed_state(world: &World<'_>, readings: &[InvariantReading],
 }
 
 /// Whether a node has `stores = "part"`, so that it stores only some of the data.
-fn is_shard(core: &Core<'_>, node: usize) -> bool {
-    core.system.nodes[node].stores == StoredData::Part
+fn is_shard(run: &RunState<'_>, node: usize) -> bool {
+    run.system.nodes[node].stores == StoredData::Part
 }
 
 /// A line of a `survives` invariant may move between shards, so all shards are compared as one replica. Returns the
 /// node under which their merged lines are stored, which is the first shard. Returns `None` if there are no shards, or
 /// if all machines must print the same lines.
-fn merged_shards_node(core: &Core<'_>, config: &StateInvariant) -> Option<usize> {
-    if config.requires_equal_replicas() { None } else { core.machines.nodes().find(|node| is_shard(core, *node)) }
+fn merged_shards_node(run: &RunState<'_>, config: &StateInvariant) -> Option<usize> {
+    if config.requires_equal_replicas() { None } else { run.machines.nodes().find(|node| is_shard(run, *node)) }
 }
 
 /// Parses each node's output of a `survives` invariant into lines, and merges those of the shards. Lines that match the
 /// invariant's `ignore` key are dropped, and counted for the summary.
 pub fn parse_outputs(world: &mut World<'_>, config: &StateInvariant, outputs: &NodeOutputs) -> ReplicaLines {
-    let merged_node = merged_shards_node(world.core(), config);
+    let merged_node = merged_shards_node(world.run(), config);
     let mut replicas = ReplicaLines::new();
     for (&node, output) in outputs {
         let (lines, ignored_kinds) = StateLines::parse(output, &config.ignore);
@@ -245,7 +245,7 @@ pub fn parse_outputs(world: &mut World<'_>, config: &StateInvariant, outputs: &N
             world.count_excuse(ExcuseTerm::IgnoredLines.with(&[&config.invariant.name, kind]));
         }
         if let Some(merged_node) = merged_node
-            && is_shard(world.core(), node)
+            && is_shard(world.run(), node)
         {
             replicas.entry(merged_node).or_default().merge_shard(node, lines);
         } else {
@@ -255,7 +255,7 @@ pub fn parse_outputs(world: &mut World<'_>, config: &StateInvariant, outputs: &N
 
     // If a shard did not respond, its lines would seem lost, so the shards cannot be compared.
     let queried_nodes = nodes_to_query(world.machines(), &config.invariant);
-    let lacks_shard = queried_nodes.iter().any(|node| is_shard(world.core(), *node) && !outputs.contains_key(node));
+    let lacks_shard = queried_nodes.iter().any(|node| is_shard(world.run(), *node) && !outputs.contains_key(node));
     if lacks_shard && let Some(merged_node) = merged_node {
         replicas.remove(&merged_node);
     }
@@ -266,7 +266,7 @@ pub fn parse_outputs(world: &mut World<'_>, config: &StateInvariant, outputs: &N
 /// gives the running servers up to a second to open their ports.
 fn wait_until_undisturbed(world: &mut World<'_>) -> Result<(), Stop> {
     let is_undisturbed = |world: &World<'_>| {
-        let is_restart_pending = world.core().tasks().any(|(_, task)| matches!(task, Task::StartServer(_)));
+        let is_restart_pending = world.run().tasks().any(|(_, task)| matches!(task, Task::StartServer(_)));
         let has_fault = world.phase() == Phase::Work && (world.faults().any_active() || is_restart_pending);
         !has_fault && !world.servers().is_any_stopping() && !world.operator().has_running_commands()
     };
@@ -310,7 +310,7 @@ fn read_once(
                 outputs.insert(node, output);
             }
             // A node may refuse requests (`Excused::Silence`) exactly if one of its files was corrupted.
-            Err(_) if world.core().is_excused(node, Excused::Silence) && world.phase() == Phase::Work => {}
+            Err(_) if world.run().is_excused(node, Excused::Silence) && world.phase() == Phase::Work => {}
             Err(error) => return Ok(Err(QueryError { node, error })),
         }
     }
@@ -322,18 +322,18 @@ fn read_once(
 /// drift that a `clock` step has caused so far. Lines of a `survives` invariant that expire by then may be missing.
 fn latest_node_clock(world: &mut World<'_>) -> f64 {
     let now_ns = world.now_ns();
-    let core = world.core();
+    let run = world.run();
     let mut ahead_ns = EXPIRY_TOLERANCE.0 as f64;
-    for (position, step) in core.plan.steps.iter().enumerate() {
+    for (position, step) in run.plan.steps.iter().enumerate() {
         if let Action::Clock { by: jump, drift: drift_ppm, .. } = &step.action
-            && core.took_effect(position)
+            && run.took_effect(position)
         {
             let jump_ns = jump.0.max(0) as f64;
             let drift_ns = now_ns as f64 * (*drift_ppm).max(0) as f64 / 1e6;
             ahead_ns += jump_ns + drift_ns;
         }
     }
-    (core.system.date_ns as f64 + now_ns as f64 + ahead_ns) / 1e9
+    (run.system.date_ns as f64 + now_ns as f64 + ahead_ns) / 1e9
 }
 
 /// Whether the output of a `survives` invariant could still change after this reading. There are two such cases:
@@ -454,11 +454,11 @@ fn compare_with_allowed(
 
 /// Whether each of these wrong lines of a `survives` invariant may be a known failure, because its fingerprint matches
 /// an entry in the system file's `known` list.
-fn may_all_be_known(core: &Core<'_>, config: &StateInvariant, mismatches: &[Mismatch]) -> bool {
+fn may_all_be_known(run: &RunState<'_>, config: &StateInvariant, mismatches: &[Mismatch]) -> bool {
     let differences = mismatches.iter().flat_map(|mismatch| &mismatch.differences);
     let fingerprints: BTreeSet<String> =
         differences.map(|difference| difference.fingerprint(&config.invariant.name)).collect();
-    fingerprints.iter().all(|fingerprint| may_accept(&core.system.known, fingerprint))
+    fingerprints.iter().all(|fingerprint| may_accept(&run.system.known, fingerprint))
 }
 
 /// Reports a `group` of wrong lines of a `survives` invariant that share one fingerprint as a violation, and stops the

@@ -17,7 +17,7 @@ use crate::{
         unstated,
     },
     facts::Fact,
-    run::core::Core,
+    run::state::RunState,
     spec::{obligations::ObligationKind, operations, operator::Admin, terms::ExcuseTerm},
 };
 
@@ -187,11 +187,11 @@ impl StateTracker {
 
     /// Records that the applied operations had an effect, if the latest output of the `survives` invariants differs
     /// from that before the first fault. Some run must show such an effect before the workload counts as tested.
-    pub fn check_operations_had_effect(&mut self, core: &mut Core<'_>) {
+    pub fn check_operations_had_effect(&mut self, run: &mut RunState<'_>) {
         let latest = self.allowed.as_ref().and_then(|allowed| allowed.alternatives.last());
         if latest.is_some_and(|states| !have_same_lines(states, &self.initial_states)) {
             self.has_state_changed = true;
-            core.obligations.meet(ObligationKind::Workload.named(operations::NAME));
+            run.obligations.meet(ObligationKind::Workload.named(operations::NAME));
         }
     }
 
@@ -257,11 +257,11 @@ impl StateTracker {
 
     /// Counts the start of an admin command or procedure. If it has `changes-state = true`, the expected output of the
     /// `survives` invariants becomes unknown, and the summary says that it was not compared.
-    pub fn record_admin_start(&mut self, core: &mut Core<'_>, admin: &Admin) {
+    pub fn record_admin_start(&mut self, run: &mut RunState<'_>, admin: &Admin) {
         self.admin_count += 1;
         if admin.changes_state && self.allowed.is_some() {
             self.allowed = None;
-            core.count_excuse(ExcuseTerm::ChangedState.with(&[&admin.name]));
+            run.count_excuse(ExcuseTerm::ChangedState.with(&[&admin.name]));
         }
     }
 
@@ -281,9 +281,9 @@ impl StateTracker {
     /// Handles a step that leaves neither a replica nor a backup, so that the state is unknown. If either is left, the
     /// state must not change, because the clients are paused. `unstated_in` is the step's table, unless the step sets
     /// `may-lose`.
-    pub fn allow_total_loss(&mut self, core: &mut Core<'_>, unstated_in: Option<&str>) {
+    pub fn allow_total_loss(&mut self, run: &mut RunState<'_>, unstated_in: Option<&str>) {
         if let (Some(_), Some(table)) = (self.allowed.take(), unstated_in) {
-            core.obligations.ask(unstated::loss_question(table));
+            run.obligations.ask(unstated::loss_question(table));
         }
     }
 

@@ -19,9 +19,9 @@ use crate::{
     facts::{Fact, frozen::FrozenText as _},
     log_tail::display_line,
     run::{
-        core::{NoEffect, Phase, Stop, fail},
-        parts::{commands::client_shell_program, invariants::VIOLATION_EXIT_CODE, programs::Owner},
-        script::{server_recovery::await_servers, sufficiency::fail_as_unarmed},
+        components::{commands::client_shell_program, invariants::VIOLATION_EXIT_CODE, programs::Owner},
+        phases::{server_recovery::await_servers, sufficiency::fail_as_unarmed},
+        state::{NoEffect, Phase, Stop, fail},
         world::{FIRST_CLIENT, World, steps::begin_step, targets::resolve_target, workload::Stage},
     },
     spec::{
@@ -111,7 +111,7 @@ pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
 /// after it starts. Then reports one of the differences whose report was postponed to the end of the run, if there are
 /// any.
 pub fn check_at_end(world: &mut World<'_>) -> Result<(), Stop> {
-    let has_restarted = world.machines().members().into_iter().any(|node| world.core().start_count(node) > 1);
+    let has_restarted = world.machines().members().into_iter().any(|node| world.run().start_count(node) > 1);
     // The user's test may have changed the states since they were last read.
     if has_restarted && !world.statuses().any(|status| status.changes_data_at_rest) {
         compare_states(world)?;
@@ -181,7 +181,7 @@ fn resume_clients(world: &mut World<'_>) -> Result<(), Stop> {
 /// the first fault.
 fn record_effect_of_operations(world: &mut World<'_>) {
     let (tracker, context) = world.state_with_context::<StateTracker>();
-    tracker.check_operations_had_effect(context.core);
+    tracker.check_operations_had_effect(context.run);
 }
 
 /// Reads each `survives` invariant until it settles, and reports a violation if it does not match `allowed`, or if
@@ -211,7 +211,7 @@ fn capture_states(world: &mut World<'_>) -> Result<(), Stop> {
 /// Makes `states`, the output of the `survives` invariants that was just read, the only one that the next comparison
 /// accepts.
 fn allow_only(world: &mut World<'_>, states: Vec<ReplicaLines>) {
-    let read_at = Nanos::millis((world.now_ns() - world.core().faults_began_ns()) / 1_000_000);
+    let read_at = Nanos::millis((world.now_ns() - world.run().faults_began_ns()) / 1_000_000);
     let allowed = AllowedStates {
         alternatives: vec![states],
         description: format!("what it was at {read_at}"),
@@ -468,7 +468,7 @@ fn wait_for_apply_command(
 
     if world.programs().exit_code(program) == Some(VIOLATION_EXIT_CODE) && world.phase() >= Phase::Work {
         let node = tracker(world).reference_node().unwrap_or(0);
-        let site = format!("apply: {}", world.core().mask.cause(&error.frozen_text()));
+        let site = format!("apply: {}", world.run().mask.cause(&error.frozen_text()));
         let why = format!("on {}: {error}", world.machine_name(node)).into();
         world.record_fact(node, Fact::Objected { name: "apply".into(), why, site });
         return Err(Stop::Violated);

@@ -18,12 +18,12 @@ use super::{
 use crate::{
     facts::frozen::{self, FrozenText, NoRecovery},
     run::{
-        core::{Stop, fail},
-        parts::clients::{ClientDown, any_client_contacted},
-        script::{
+        components::clients::{ClientDown, any_client_contacted},
+        phases::{
             recovery::{remove_if_damaged, report_no_recovery},
             requests::{QueryError, kill_client, request_one},
         },
+        state::{Stop, fail},
         world::World,
     },
     spec::{terms::CoverageGap, workloads::Function},
@@ -114,7 +114,7 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
     kill_all_workers(world);
 
     let (pool, context) = world.state_with_context::<WorkerPool>();
-    let report = pool.end_history(context.core)?;
+    let report = pool.end_history(context.run)?;
     for gap in &report.gaps {
         world.record_gap(Term::of_words(gap));
     }
@@ -310,7 +310,7 @@ fn attempt_final_write(world: &mut World<'_>, worker: usize) -> Result<Result<()
     if let Err(source) = call_on_any_node(world, worker, function)? {
         return Ok(Err(FinalCallError::Write { function, source }));
     }
-    if !world.machines().nodes().any(|node| any_client_contacted(world.core(), node)) {
+    if !world.machines().nodes().any(|node| any_client_contacted(world.run(), node)) {
         return fail("client-works", format!("`{}` succeeds, although it talks to no machine", function.as_str()));
     }
     Ok(Ok(()))
@@ -332,7 +332,7 @@ fn attempt_final_reads(world: &mut World<'_>, worker: usize) -> Result<Result<()
         match read_all_data(world, worker, node)? {
             Ok(_) => {
                 has_read_any_node = true;
-                if kind != Kind::Lease && !any_client_contacted(world.core(), node) {
+                if kind != Kind::Lease && !any_client_contacted(world.run(), node) {
                     world.record_gap(CoverageGap::CopyWithoutWorkload.with(&[&machine, kind.as_str()]));
                 }
             }

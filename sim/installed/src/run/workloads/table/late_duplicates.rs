@@ -11,7 +11,7 @@ use super::{
     state::WorkerRole,
 };
 use crate::{
-    run::{core::Stop, world::World},
+    run::{state::Stop, world::World},
     spec::terms::CoverageGap,
 };
 

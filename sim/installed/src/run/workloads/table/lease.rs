@@ -13,12 +13,12 @@ use super::{
 use crate::{
     client::{orders::RequestAction, results::has_content},
     run::{
-        core::Stop,
-        parts::programs::ClientId,
-        script::{
+        components::programs::ClientId,
+        phases::{
             last_calls::{CallFailure, require_function},
             requests::{kill_client, request_one},
         },
+        state::Stop,
         world::World,
     },
     spec::workloads::Function,

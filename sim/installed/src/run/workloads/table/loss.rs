@@ -21,8 +21,8 @@ use crate::{
     client::results::contains_written_data,
     facts::excuse::{Excused, RetainedData},
     run::{
-        core::{Phase, Stop},
-        script::{loss::has_time_left, requests::kill_client},
+        phases::{loss::has_time_left, requests::kill_client},
+        state::{Phase, Stop},
         world::{World, data::DataAccess, workload::Stage},
     },
     spec::terms::CoverageGap,
@@ -106,7 +106,7 @@ fn do_replicas_agree(world: &mut World<'_>, probe: usize) -> Result<bool, Stop> 
     let mut distinct_replicas = BTreeSet::new();
     for node in world.machines().data_nodes() {
         // A node may refuse requests (`Excused::Silence`) exactly if one of its files was corrupted.
-        if world.core().is_excused(node, Excused::Silence) {
+        if world.run().is_excused(node, Excused::Silence) {
             continue;
         }
         let Ok(results) = read_all_data(world, probe, node)? else { return Ok(false) };
@@ -180,7 +180,7 @@ fn are_all_replicas_empty(world: &mut World<'_>, kind: Kind, began_ns: u64) -> R
 
 /// Whether all writes were lost before the procedure, given that the nodes that it must keep are empty.
 fn was_all_data_lost(world: &mut World<'_>, kind: Kind, began_ns: u64) -> Result<bool, Stop> {
-    let may_stay_silent = |node| world.servers().is_held_down(node) || world.core().is_excused(node, Excused::Silence);
+    let may_stay_silent = |node| world.servers().is_held_down(node) || world.run().is_excused(node, Excused::Silence);
     if world.machines().data_nodes().into_iter().any(may_stay_silent) {
         return Ok(false);
     }
@@ -249,7 +249,7 @@ fn read_node_data(
 /// [`World::forget_contacts`].
 fn has_operator_contacted_only(world: &World<'_>, node: usize) -> bool {
     let machines = world.machines();
-    let wire = &world.core().cluster.wire;
+    let wire = &world.run().cluster.wire;
     let was_contacted = |other: &usize| wire.have_talked(machines.operator() as HostId, *other as HostId);
     machines.data_nodes().into_iter().filter(was_contacted).eq([node])
 }

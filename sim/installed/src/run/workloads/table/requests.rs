@@ -22,9 +22,9 @@ use crate::{
     facts::frozen::{self, FrozenText},
     log_tail::display_line,
     run::{
-        core::Stop,
-        parts::clients::{ClientDown, OperationError},
-        script::requests::request_one,
+        components::clients::{ClientDown, OperationError},
+        phases::requests::request_one,
+        state::Stop,
         world::World,
     },
     spec::workloads::Function,

@@ -27,13 +27,13 @@ use crate::{
     },
     facts::{Completion, Fact, Operation},
     run::{
-        core::{Core, Phase, Stop, Task, fail},
-        parts::{
+        components::{
             clients::{self, ORDER_LEAD_TIME, ORDER_LIFETIME},
             commands::{builtin_client_program, client_shell_program},
             programs::{fail_command_not_found, is_command_not_found},
             traffic,
         },
+        state::{Phase, RunState, Stop, Task, fail},
         world::workload::{OutputLine, WorkloadContext},
     },
     spec::{
@@ -221,14 +221,14 @@ impl WorkerPool {
 
     /// Starts the history, and tells the checkers which guarantees to check. Some of those depend on the user's
     /// functions, so the first worker must have announced them.
-    pub fn begin_history(&mut self, core: &mut Core<'_>) {
+    pub fn begin_history(&mut self, run: &mut RunState<'_>) {
         let kind = self.table.kind;
         let mut guarantees = self.table.guarantees.clone();
-        guarantees.allows_lag = kind == Kind::Bank && core.machines.data_nodes().len() > 1;
+        guarantees.allows_lag = kind == Kind::Bank && run.machines.data_nodes().len() > 1;
         guarantees.has_acknowledgements = self.workers[0].functions.contains(&Function::Acknowledge);
         self.checker = Some(HistoryChecker::new(kind, &guarantees));
-        core.record_fact(
-            core.machines.client(0),
+        run.record_fact(
+            run.machines.client(0),
             Fact::WorkloadBegan { name: kind.as_str().into(), promise: guarantees },
         );
     }
@@ -246,10 +246,10 @@ impl WorkerPool {
     }
 
     /// Ends the history, which makes the checkers check it as a whole. Returns the report of this pool's checker.
-    pub fn end_history(&mut self, core: &mut Core<'_>) -> Result<Report, Stop> {
+    pub fn end_history(&mut self, run: &mut RunState<'_>) -> Result<Report, Stop> {
         let checker = self.checker.as_mut().expect("the history has begun");
         let report = checker.conclude().or_else(|error| fail("client-works", error.to_string()))?;
-        core.record_fact(core.machines.client(0), Fact::WorkloadEnded {});
+        run.record_fact(run.machines.client(0), Fact::WorkloadEnded {});
         Ok(report)
     }
 
@@ -258,17 +258,17 @@ impl WorkerPool {
     /// machine.
     pub fn start(
         &mut self,
-        WorkloadContext { core, programs, clients, .. }: &mut WorkloadContext<'_, '_>,
+        WorkloadContext { run, programs, clients, .. }: &mut WorkloadContext<'_, '_>,
         role: WorkerRole,
     ) -> Result<usize, Stop> {
         let (client_number, host) = match role {
-            WorkerRole::Client(number) => (number, core.machines.client(number % core.system.client.count as usize)),
-            _ if core.system.operator.is_needed() => (0, core.machines.operator()),
-            WorkerRole::LossReader(_) | WorkerRole::Probe => (0, core.machines.client(0)),
+            WorkerRole::Client(number) => (number, run.machines.client(number % run.system.client.count as usize)),
+            _ if run.system.operator.is_needed() => (0, run.machines.operator()),
+            WorkerRole::LossReader(_) | WorkerRole::Probe => (0, run.machines.client(0)),
         };
         let worker = self.workers.len();
-        let program = worker_program(&core.machines, &self.table, client_number);
-        clients.start(core, programs, (worker_id(worker), host), program, Some(self.table.kind.as_str()))?;
+        let program = worker_program(&run.machines, &self.table, client_number);
+        clients.start(run, programs, (worker_id(worker), host), program, Some(self.table.kind.as_str()))?;
         self.workers.push(Worker {
             role,
             functions: Vec::new(),
@@ -282,7 +282,7 @@ impl WorkerPool {
     /// Starts or resumes the random operations: sends operations to the running clients, and starts the missing ones.
     /// Does nothing outside the fault phase.
     pub fn resume(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
-        if self.is_generating_load || context.core.phase() != Phase::Work {
+        if self.is_generating_load || context.run.phase() != Phase::Work {
             return Ok(());
         }
         self.is_generating_load = true;
@@ -303,7 +303,7 @@ impl WorkerPool {
 
     /// Starts a worker for each client number that has no running one, while random operations are being generated.
     pub fn start_missing_clients(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
-        if !self.is_generating_load || context.core.phase() != Phase::Work {
+        if !self.is_generating_load || context.run.phase() != Phase::Work {
             return Ok(());
         }
         for role in (0..self.client_count as usize).map(WorkerRole::Client) {
@@ -322,26 +322,26 @@ impl WorkerPool {
     /// [`WorkerRole::Client`], and random operations are being generated.
     fn send_orders(
         &mut self,
-        WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
+        WorkloadContext { run, clients, .. }: &mut WorkloadContext<'_, '_>,
         worker: usize,
     ) -> Result<(), Stop> {
         let id = worker_id(worker);
-        let nodes = if core.plan.knobs.get(knobs::PACE) == 0 {
-            core.machines.data_nodes()
+        let nodes = if run.plan.knobs.get(knobs::PACE) == 0 {
+            run.machines.data_nodes()
         } else {
-            traffic::reachable_data_nodes(core, clients.get(id).host())
+            traffic::reachable_data_nodes(run, clients.get(id).host())
         };
-        let node_names = core.machines.names_of(nodes);
+        let node_names = run.machines.names_of(nodes);
         let state = &mut self.workers[worker];
-        if core.phase() != Phase::Work || !self.is_generating_load || !matches!(state.role, WorkerRole::Client(_)) {
+        if run.phase() != Phase::Work || !self.is_generating_load || !matches!(state.role, WorkerRole::Client(_)) {
             return Ok(());
         }
 
         // Rounds are timed from the start of the fault phase, while orders state Unix times in seconds.
-        let began_ns = core.faults_began_ns();
-        let phase_length_ns = core.fault_phase_length().0;
-        let elapsed_ns = core.now_ns() - began_ns;
-        let date_ns = core.system.date_ns;
+        let began_ns = run.faults_began_ns();
+        let phase_length_ns = run.fault_phase_length().0;
+        let elapsed_ns = run.now_ns() - began_ns;
+        let date_ns = run.system.date_ns;
         let unix_time = |offset_ns: u64| date_ns as f64 / 1e9 + began_ns.saturating_add(offset_ns) as f64 / 1e9;
 
         loop {
@@ -370,18 +370,18 @@ impl WorkerPool {
     }
 
     /// Kills a worker. If it has a call in flight, the history records that call's outcome as unknown.
-    pub fn kill(&mut self, WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>, worker: usize) {
+    pub fn kill(&mut self, WorkloadContext { run, clients, .. }: &mut WorkloadContext<'_, '_>, worker: usize) {
         let id = worker_id(worker);
         if !clients.get(id).is_gone() {
-            clients.kill(core, id);
+            clients.kill(run, id);
         }
         if let Some(PendingCall { number, .. }) = self.workers[worker].pending.take() {
             let value = Value::Null.to_string();
             let operation =
                 Operation::Returns { number, worker: process_number(worker), answer: Completion::Info, value };
-            let now_ns = core.now_ns();
+            let now_ns = run.now_ns();
             // This cannot fail, because an unknown outcome has no result that could be malformed.
-            let _ = self.add_to_history(core, worker, clients.get(id).host(), now_ns, operation);
+            let _ = self.add_to_history(run, worker, clients.get(id).host(), now_ns, operation);
         }
     }
 
@@ -391,7 +391,7 @@ impl WorkerPool {
     /// announced that it accepts operations, or if its command does not exist, the run stops without a verdict.
     pub fn handle_exit(
         &self,
-        WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
+        WorkloadContext { run, clients, .. }: &mut WorkloadContext<'_, '_>,
         worker: usize,
         status: ExitStatus,
     ) -> Result<(), Stop> {
@@ -408,7 +408,7 @@ impl WorkerPool {
         }
         // If another worker is still running, the missing ones are started when it finishes its next round.
         if self.is_generating_load && self.indices().all(|other| clients.get(worker_id(other)).is_gone()) {
-            core.schedule(RESTART_DELAY, Task::WakeWorkload(NAME));
+            run.schedule(RESTART_DELAY, Task::WakeWorkload(NAME));
         }
         Ok(())
     }
@@ -443,7 +443,7 @@ impl WorkerPool {
             Notice::Crashes => {
                 let host = context.clients.get(id).host();
                 context
-                    .core
+                    .run
                     .print_log_line(Some(host), || format!("<client process {} crashes>", process_number(worker)));
                 self.kill(context, worker);
                 self.start_missing_clients(context)?;
@@ -456,7 +456,7 @@ impl WorkerPool {
     /// the history.
     fn begin_call(
         &mut self,
-        WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
+        WorkloadContext { run, clients, .. }: &mut WorkloadContext<'_, '_>,
         worker: usize,
         function: Function,
         argument: &Value,
@@ -465,7 +465,7 @@ impl WorkerPool {
         self.operation_count += 1;
         let number = OPERATION_NUMBER_OFFSET + self.operation_count;
         let argument = results::normalize_position(argument);
-        let is_calm = printed.is_calm && core.phase() == Phase::Work;
+        let is_calm = printed.is_calm && run.phase() == Phase::Work;
 
         let state = &mut self.workers[worker];
         let operation = Operation::Calls {
@@ -478,7 +478,7 @@ impl WorkerPool {
         };
         state.pending = Some(PendingCall { number, function, argument, began_ns: printed.at_ns, is_calm });
         clients.count_begin(counter_key(function), is_calm);
-        self.add_to_history(core, worker, clients.get(worker_id(worker)).host(), printed.at_ns, operation)
+        self.add_to_history(run, worker, clients.get(worker_id(worker)).host(), printed.at_ns, operation)
     }
 }
 

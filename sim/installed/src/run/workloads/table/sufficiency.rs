@@ -6,7 +6,7 @@ use histories::workload::Kind;
 use super::{pool, state::WorkerPool};
 use crate::{
     check::evidence::ObligationStatus::{Lacking, Met},
-    run::{core::Stop, script::evidence, world::World},
+    run::{phases::evidence, state::Stop, world::World},
     spec::{
         obligations::ObligationKind,
         steps,

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     log_tail::display_line,
     run::{
-        core::{Stop, fail},
+        state::{Stop, fail},
         world::World,
     },
     spec::workloads::Function,
@@ -34,7 +34,7 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
         }
     }
     let (state, context) = world.state_with_context::<WorkerPool>();
-    state.begin_history(context.core);
+    state.begin_history(context.run);
 
     // A transfer needs the names of the accounts.
     if table.kind == Kind::Bank {

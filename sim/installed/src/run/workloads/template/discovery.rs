@@ -16,7 +16,7 @@ use machine::cluster::HostId;
 
 use crate::{
     run::{
-        core::{Core, Stop, fail},
+        state::{RunState, Stop, fail},
         world::workload::WorkloadContext,
     },
     spec::{images::TEMPLATE_DIRECTORY, terms::CoverageGap},
@@ -95,25 +95,25 @@ struct Scan {
 /// machines that run a container image. Stops the run without a verdict if a command is misplaced, is not executable,
 /// or has no running machine.
 pub fn find_templates(
-    WorkloadContext { core, programs, servers, .. }: &mut WorkloadContext<'_, '_>,
+    WorkloadContext { run, programs, servers, .. }: &mut WorkloadContext<'_, '_>,
 ) -> Result<BTreeMap<String, Vec<TemplateCommand>>, Stop> {
     let mut scan = Scan::default();
-    for node in core.machines.nodes() {
+    for node in run.machines.nodes() {
         let has_exited = servers.is_finished_job(node);
-        let was_started = !core.machines.is_absent(node) || has_exited;
+        let was_started = !run.machines.is_absent(node) || has_exited;
         if was_started && programs.has_image(node) {
-            scan.add_machine(core, node, has_exited)?;
+            scan.add_machine(run, node, has_exited)?;
         }
     }
 
     // A one-off job may share its image with the machine that is meant to run the commands.
     for command in &scan.on_exited_machines {
         if !scan.templates.values().flatten().any(|runnable| runnable.name == command.name) {
-            return fail_exited_machine(core, command.node, &command.name);
+            return fail_exited_machine(run, command.node, &command.name);
         }
     }
     for gap in scan.skipped {
-        core.record_gap(gap);
+        run.record_gap(gap);
     }
     Ok(scan.templates)
 }
@@ -121,8 +121,8 @@ pub fn find_templates(
 impl Scan {
     /// Adds the commands of the Antithesis test templates on one machine. `has_exited` says that the machine's program
     /// was a one-off job that is done.
-    fn add_machine(&mut self, core: &Core<'_>, node: usize, has_exited: bool) -> Result<(), Stop> {
-        let resolve = |name: &str| resolve_template_path(core, node, name);
+    fn add_machine(&mut self, run: &RunState<'_>, node: usize, has_exited: bool) -> Result<(), Stop> {
+        let resolve = |name: &str| resolve_template_path(run, node, name);
         for template in list_entries(&resolve("")) {
             let directory = resolve(&template);
             if CommandKind::from_file_name(&template).is_some() && !directory.is_dir() {
@@ -131,7 +131,7 @@ impl Scan {
             }
             // This is not an error: services may share an image, while only one of them mounts the link's target.
             if !directory.exists() {
-                self.skipped.push(CoverageGap::BrokenLink.with(&[&template, &core.machine_name(node)]));
+                self.skipped.push(CoverageGap::BrokenLink.with(&[&template, &run.machine_name(node)]));
             }
 
             for file in list_entries(&directory) {
@@ -163,8 +163,8 @@ impl Scan {
 
 /// Returns the path at which the harness can read `name`, an entry below a machine's directory of Antithesis test
 /// templates. Links are followed inside that machine's root. The path is empty if that fails.
-fn resolve_template_path(core: &Core<'_>, node: usize, name: &str) -> PathBuf {
-    core.cluster.follow_links(node as HostId, &Path::new(TEMPLATE_DIRECTORY).join(name)).unwrap_or_default()
+fn resolve_template_path(run: &RunState<'_>, node: usize, name: &str) -> PathBuf {
+    run.cluster.follow_links(node as HostId, &Path::new(TEMPLATE_DIRECTORY).join(name)).unwrap_or_default()
 }
 
 /// Returns the sorted names in a directory, except those with the prefix `helper_`, with which Antithesis marks a file
@@ -177,6 +177,6 @@ fn list_entries(directory: &Path) -> BTreeSet<String> {
 
 /// Stops the run without a verdict, because a command of an Antithesis test template cannot run on a machine whose main
 /// program has exited.
-pub fn fail_exited_machine<T>(core: &Core<'_>, node: usize, command: &str) -> Result<T, Stop> {
-    fail("template", format!("`{}` has ended before `{command}`; let it run `sleep infinity`", core.machine_name(node)))
+pub fn fail_exited_machine<T>(run: &RunState<'_>, node: usize, command: &str) -> Result<T, Stop> {
+    fail("template", format!("`{}` has ended before `{command}`; let it run `sleep infinity`", run.machine_name(node)))
 }

@@ -14,8 +14,8 @@ use crate::{
     facts::{COMMAND_ASSERTION, Fact},
     log_tail::{LogTail, display_line},
     run::{
-        core::{Core, Phase, Stop, Task, fail},
-        parts::{commands::node_program, programs::Owner, servers::check_read_only_error},
+        components::{commands::node_program, programs::Owner, servers::check_read_only_error},
+        state::{Phase, RunState, Stop, Task, fail},
         world::workload::WorkloadContext,
     },
     spec::{images::TEMPLATE_DIRECTORY, obligations::ObligationKind},
@@ -65,11 +65,11 @@ impl TemplateRunner {
         for command in templates.iter().flatten() {
             let must_hit = true;
             context.assertions.property(COMMAND_ASSERTION, &command.name, must_hit);
-            context.core.obligations.declare(ObligationKind::Command.named(&command.name));
-            context.core.obligations.declare(ObligationKind::Template.named(""));
+            context.run.obligations.declare(ObligationKind::Command.named(&command.name));
+            context.run.obligations.declare(ObligationKind::Template.named(""));
         }
 
-        let mut stream = Seed::new(context.core.plan.seed).split("template").stream();
+        let mut stream = Seed::new(context.run.plan.seed).split("template").stream();
         let Some(mut commands) = stream.pick(&templates).cloned() else { return Ok(None) };
         choose_drivers(&mut commands, &mut stream);
         // Up to 1, 2, 4, 8 or 16 drivers run at once, and one starts every 200, 400 or 800 ms on average.
@@ -130,9 +130,9 @@ impl TemplateRunner {
 
     /// Kills the commands of the Antithesis test template that are still running. They count as neither passed nor
     /// failed.
-    pub fn kill_all(&mut self, core: &mut Core<'_>) {
+    pub fn kill_all(&mut self, run: &mut RunState<'_>) {
         for program in std::mem::take(&mut self.running).into_keys() {
-            core.cluster.kill_program(program);
+            run.cluster.kill_program(program);
         }
     }
 
@@ -141,13 +141,13 @@ impl TemplateRunner {
     ///
     /// Computation takes no simulated time, so commands only overlap if they start together.
     pub fn start_next_batch(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
-        if context.core.phase() != Phase::Work {
+        if context.run.phase() != Phase::Work {
             return Ok(());
         }
         let batch_size = self.stream.range(1..=self.parallel_max);
         let pause = Nanos(self.stream.range(1..=2 * batch_size * self.driver_interval.0));
         let includes_anytime = self.stream.ratio(1, 2);
-        context.core.schedule(pause, Task::WakeWorkload(NAME));
+        context.run.schedule(pause, Task::WakeWorkload(NAME));
 
         for _ in 0..batch_size {
             self.try_start_random(context, &CommandKind::DRIVERS)?;
@@ -184,16 +184,16 @@ impl TemplateRunner {
     /// Starts a command of the Antithesis test template on its machine, without waiting for it.
     pub fn start(
         &mut self,
-        WorkloadContext { core, programs, .. }: &mut WorkloadContext<'_, '_>,
+        WorkloadContext { run, programs, .. }: &mut WorkloadContext<'_, '_>,
         command: TemplateCommand,
     ) -> Result<(), Stop> {
         let argv = [format!("{TEMPLATE_DIRECTORY}/{}", command.name)];
         let argv_json = serde_json::to_string(&argv).expect("a list is plain data");
-        core.record_fact(command.node, Fact::CommandBegan { name: Text::from(&command.name[..]) });
-        let program = node_program(&core.machines, command.node, &argv_json);
-        let id = programs.spawn(core, command.node, Owner::Workload(NAME), &program)?;
+        run.record_fact(command.node, Fact::CommandBegan { name: Text::from(&command.name[..]) });
+        let program = node_program(&run.machines, command.node, &argv_json);
+        let id = programs.spawn(run, command.node, Owner::Workload(NAME), &program)?;
 
-        let node_starts = core.start_count(command.node);
+        let node_starts = run.start_count(command.node);
         self.running.insert(id, RunningCommand { command, node_starts, log_tail: LogTail::default() });
         Ok(())
     }
@@ -222,7 +222,7 @@ impl TemplateRunner {
         }
 
         let was_node_stopped =
-            context.core.start_count(command.node) != node_starts || !context.servers.is_up(command.node);
+            context.run.start_count(command.node) != node_starts || !context.servers.is_up(command.node);
         if was_node_stopped || status.signal() == Some(libc::SIGKILL) {
             self.was_any_interrupted = true;
             return Ok(());
@@ -230,7 +230,7 @@ impl TemplateRunner {
 
         let log_tail = log_tail.error_or_last_line().map(|line| display_line(&line));
         let quoted = log_tail.as_ref().map(|line| format!(": {line}")).unwrap_or_default();
-        check_read_only_error(context.core, context.programs, command.node, &quoted)?;
+        check_read_only_error(context.run, context.programs, command.node, &quoted)?;
         record_result(context, &command, Err(TemplateCommandError::Exited { status, log_tail }));
         Ok(())
     }
@@ -241,7 +241,7 @@ impl TemplateRunner {
 /// template has nothing to run during the faults.
 fn eligible_templates(context: &mut WorkloadContext<'_, '_>) -> Result<Vec<Vec<TemplateCommand>>, Stop> {
     let mut templates = find_templates(context)?;
-    if let Some(wanted) = &context.core.system.template {
+    if let Some(wanted) = &context.run.system.template {
         if !templates.contains_key(wanted) {
             let names: Vec<&str> = templates.keys().map(String::as_str).collect();
             return fail(
@@ -278,7 +278,7 @@ fn choose_drivers(commands: &mut Vec<TemplateCommand>, stream: &mut Stream) {
 /// Records the result of a command of an Antithesis test template as an assertion that held or failed. The checkers
 /// report the latter as a violation.
 pub fn record_result(
-    WorkloadContext { core, assertions, .. }: &mut WorkloadContext<'_, '_>,
+    WorkloadContext { run, assertions, .. }: &mut WorkloadContext<'_, '_>,
     command: &TemplateCommand,
     result: Result<(), TemplateCommandError>,
 ) {
@@ -296,5 +296,5 @@ pub fn record_result(
             Fact::AssertionFailed { message, kind, place: Text::from(""), details: Text::from(error.to_string()) }
         }
     };
-    core.record_fact(command.node, fact);
+    run.record_fact(command.node, fact);
 }

@@ -6,7 +6,7 @@
 use machine::MachineError;
 use serde::{Deserialize, Serialize};
 
-use crate::run::core::{IoError, MachineFailure};
+use crate::run::state::{IoError, MachineFailure};
 
 /// The user's test could not be compiled on the host. The error is sent to the run's isolated process, which reports it
 /// when the run reaches the test.

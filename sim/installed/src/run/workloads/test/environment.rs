@@ -16,8 +16,8 @@ use machine::{Bytecode, DISK, HERE, Program, Survey, Workspace, cluster::HostId,
 
 use crate::{
     run::{
-        core::{Core, Stop},
-        parts::commands::{DEFAULT_PATH, append_expanded, client_variables, prepend_to_path},
+        components::commands::{DEFAULT_PATH, append_expanded, client_variables, prepend_to_path},
+        state::{RunState, Stop},
     },
     runners::RESULTS_VARIABLE,
     spec::{
@@ -101,12 +101,12 @@ impl TestEnvironment {
     }
 
     /// Copies the project to the simulated machine `host`. Only the first call has an effect.
-    pub fn install(&mut self, core: &mut Core<'_>, host: usize) -> Result<(), Stop> {
+    pub fn install(&mut self, run: &mut RunState<'_>, host: usize) -> Result<(), Stop> {
         let Some(workspace) = self.workspace.take() else { return Ok(()) };
-        let directory = core.cluster.add_workspace(host as HostId, workspace)?;
-        if core.system.shell().is_some() {
+        let directory = run.cluster.add_workspace(host as HostId, workspace)?;
+        if run.system.shell().is_some() {
             // From here on, the machine records exactly which files of the copy the test opens.
-            core.cluster.watch_directory(&directory.to_string_lossy())?;
+            run.cluster.watch_directory(&directory.to_string_lossy())?;
             self.pending_file_patterns.clear();
         }
         self.installed = Some(ProjectCopy { host, directory });
@@ -128,8 +128,8 @@ impl TestEnvironment {
     /// An isolated test (one that does not inherit the user's shell) depends on the whole copy of the project. Any
     /// other test depends on the files that it used, in the copy or elsewhere on the host. Fixed prefixes replace the
     /// project and home directories, so that the paths are portable.
-    pub fn used_files(&self, core: &mut Core<'_>) -> Vec<String> {
-        let Some(shell) = core.system.shell() else {
+    pub fn used_files(&self, run: &mut RunState<'_>) -> Vec<String> {
+        let Some(shell) = run.system.shell() else {
             let entries = Workspace::copied(project_files::is_hidden_from_isolated_test).into_iter();
             return project_file_patterns(entries.map(|path| (path.clone(), path.is_dir())).collect());
         };
@@ -146,16 +146,16 @@ impl TestEnvironment {
             prefixes.push((home, project_files::HOME_PLACEHOLDER));
         }
 
-        let seen_files = core.cluster.seen_files().into_iter().filter(|path| !path.starts_with("/machine"));
+        let seen_files = run.cluster.seen_files().into_iter().filter(|path| !path.starts_with("/machine"));
         let portable_paths = seen_files.map(|path| replace_prefix(path, &prefixes)).collect();
         [self.pending_file_patterns.clone(), project_files::collapse_to_globs(portable_paths)].concat()
     }
 
     /// Returns the project's files whose modification times the test has seen, as paths below `/here`.
-    pub fn timed_files(&self, core: &mut Core<'_>) -> Vec<String> {
+    pub fn timed_files(&self, run: &mut RunState<'_>) -> Vec<String> {
         let Some(copy) = &self.installed else { return Vec::new() };
         let prefixes = [(&*copy.directory, HERE), (&*self.project, HERE)];
-        let paths = core.cluster.timed_files().into_iter().map(|path| replace_prefix(path, &prefixes));
+        let paths = run.cluster.timed_files().into_iter().map(|path| replace_prefix(path, &prefixes));
         paths
             .filter(|path| path.starts_with(HERE))
             .filter_map(|path| path.into_os_string().into_string().ok())

@@ -11,7 +11,7 @@ use machine::cluster::{HostId, ProcessStacks};
 
 use super::{environment::RESULTS_DIRECTORY, state::TestRun};
 use crate::{
-    run::{core::Stop, world::World},
+    run::{state::Stop, world::World},
     runners::{STACKS_FILE, STACKS_SIGNAL},
 };
 

@@ -24,8 +24,8 @@ use crate::{
     check::NO_CASE_RAN,
     facts::{Fact, ProcessStatus, TestFailure},
     run::{
-        core::{Core, Stop, fail},
-        parts::programs::Programs,
+        components::programs::Programs,
+        state::{RunState, Stop, fail},
     },
     runners::{self, ResultCollector, TestCommands, TestReport, clean_output_line, python_frames},
     spec::{Installed, secrets::Mask, test},
@@ -116,13 +116,18 @@ impl TestRun {
 
     /// Copies the project to the simulated machine `host`, and sets up the directory in which the test runner, such as
     /// pytest, reports its results.
-    pub fn prepare_machine(&mut self, core: &mut Core<'_>, host: usize, commands: &TestCommands) -> Result<(), Stop> {
-        self.environment.install(core, host)?;
-        let config = core.system.test.as_ref().expect("the system file has a test");
+    pub fn prepare_machine(
+        &mut self,
+        run: &mut RunState<'_>,
+        host: usize,
+        commands: &TestCommands,
+    ) -> Result<(), Stop> {
+        self.environment.install(run, host)?;
+        let config = run.system.test.as_ref().expect("the system file has a test");
         let results = ResultCollector::new(config, commands, &self.secrets);
-        core.watches_all_output = results.needs_prompt_reads() && core.system.standalone_test().is_some();
+        run.watches_all_output = results.needs_prompt_reads() && run.system.standalone_test().is_some();
         self.results = ResultState::Collecting(results);
-        runners::prepare_results_directory(&results_directory(core, host), commands)
+        runners::prepare_results_directory(&results_directory(run, host), commands)
             .or_else(|error| fail("files", format!("cannot prepare the results: {error}")))
     }
 
@@ -153,14 +158,14 @@ impl TestRun {
     }
 
     /// Looks for runners among the commands that the test has executed since the last call.
-    pub fn follow_processes(&mut self, core: &mut Core<'_>) {
-        let executions = core.cluster.take_executions();
+    pub fn follow_processes(&mut self, run: &mut RunState<'_>) {
+        let executions = run.cluster.take_executions();
         let ResultState::Collecting(results) = &mut self.results else { return };
         for execution in executions {
             results.add_execution(execution.pid, execution.parent_pid, &execution.words);
         }
-        if results.has_tap_writes() && core.system.standalone_test().is_some() {
-            core.cluster.follow_tap_writes();
+        if results.has_tap_writes() && run.system.standalone_test().is_some() {
+            run.cluster.follow_tap_writes();
         }
     }
 
@@ -180,14 +185,14 @@ impl TestRun {
 
     /// Gathers the test's exit status and the runner's result files from the simulated machine `host`. Call this once
     /// all of the test's programs have exited, or its timeout has passed.
-    pub fn collect_results(&mut self, core: &mut Core<'_>, programs: &Programs, host: usize) {
-        self.follow_processes(core);
+    pub fn collect_results(&mut self, run: &mut RunState<'_>, programs: &Programs, host: usize) {
+        self.follow_processes(run);
         let statuses: Vec<Option<ProcessStatus>> =
             self.programs.iter().map(|program| programs.exit_status(*program).map(ProcessStatus::from)).collect();
         self.exit_status = combined_status(&statuses);
-        self.notes.barriers = core.cluster.isolation_symptoms();
-        self.notes.last_case_ns = core.cluster.last_case_start_ns();
-        self.notes.python_stalls_ns = core.cluster.python_stall_times();
+        self.notes.barriers = run.cluster.isolation_symptoms();
+        self.notes.last_case_ns = run.cluster.last_case_start_ns();
+        self.notes.python_stalls_ns = run.cluster.python_stall_times();
 
         self.results = match std::mem::replace(&mut self.results, ResultState::NotStarted) {
             ResultState::Collecting(mut results) => {
@@ -196,8 +201,8 @@ impl TestRun {
                         results.end(part, status);
                     }
                 }
-                let files = runners::read_result_files(&results_directory(core, host));
-                let timeout = core.system.test.as_ref().map_or(Nanos::ZERO, |config| config.timeout);
+                let files = runners::read_result_files(&results_directory(run, host));
+                let timeout = run.system.test.as_ref().map_or(Nanos::ZERO, |config| config.timeout);
                 let report = results.conclude(&files, &format!("{timeout} of simulated time"));
                 ResultState::Collected { report, late_output: Vec::new() }
             }
@@ -369,6 +374,6 @@ fn combined_status(statuses: &[Option<ProcessStatus>]) -> Option<ProcessStatus> 
 
 /// Returns the path at which the harness can access the directory for the runner's results on the simulated machine
 /// `host`.
-fn results_directory(core: &Core<'_>, host: usize) -> PathBuf {
-    core.cluster.real_path(host as HostId, Path::new(RESULTS_DIRECTORY)).expect("it is on the disk")
+fn results_directory(run: &RunState<'_>, host: usize) -> PathBuf {
+    run.cluster.real_path(host as HostId, Path::new(RESULTS_DIRECTORY)).expect("it is on the disk")
 }

@@ -8,8 +8,8 @@ use crate::{
     facts::{Completion, Fact, Operation, frozen, json_to_text},
     log_tail::display_line,
     run::{
-        core::{Core, Phase, Stop, fail},
-        parts::{clients::OperationError, successes::FinishedCall},
+        components::{clients::OperationError, successes::FinishedCall},
+        state::{Phase, RunState, Stop, fail},
         world::workload::WorkloadContext,
     },
     spec::{obligations::ObligationKind, workloads::Function},
@@ -23,7 +23,7 @@ impl WorkerPool {
     /// A result of the wrong form stops the run.
     pub(super) fn end_call(
         &mut self,
-        WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
+        WorkloadContext { run, clients, .. }: &mut WorkloadContext<'_, '_>,
         worker: usize,
         answer: Completion,
         value: &Value,
@@ -39,7 +39,7 @@ impl WorkerPool {
                 Err(error) if !is_proven => return fail("client-works", error.to_string()),
                 // A probe's replica may be damaged.
                 Err(error) if self.workers[worker].role == WorkerRole::Probe => Err(error.to_string()),
-                Err(error) => return report_malformed_reply(core, host, function, &error.to_string()),
+                Err(error) => return report_malformed_reply(run, host, function, &error.to_string()),
             }
         } else {
             Err(display_line(&json_to_text(value)))
@@ -50,28 +50,24 @@ impl WorkerPool {
 
         // The run waits for every call except the random operations of the clients.
         let id = worker_id(worker);
-        if core.phase() != Phase::Work || !matches!(self.workers[worker].role, WorkerRole::Client(_)) {
+        if run.phase() != Phase::Work || !matches!(self.workers[worker].role, WorkerRole::Client(_)) {
             clients.push_reply(id, reply.clone().map_err(OperationError::Reported));
         }
         clients.count_end(counter_key(function), is_calm, answer, reply.clone().err());
         let call =
             FinishedCall { began_ns, was_healthy: is_calm, has_worked: counter_key(function).has_worked(answer) };
-        clients.count_call(
-            core,
-            ObligationKind::Function.qualified(function.as_str(), self.table.kind.as_str()),
-            &call,
-        );
+        clients.count_call(run, ObligationKind::Function.qualified(function.as_str(), self.table.kind.as_str()), &call);
 
         if let Err(error) = &reply {
-            core.print_log_line(Some(host), || format!("<{} fails> {error}", function.as_str()));
+            run.print_log_line(Some(host), || format!("<{} fails> {error}", function.as_str()));
         }
         if !is_proven && reply.is_ok() && value.to_string().contains(char::is_numeric) {
             self.proven_functions.push(function);
         }
         let value = reply.unwrap_or_default().to_string();
         let operation = Operation::Returns { number, worker: process_number(worker), answer, value };
-        match self.add_to_history(core, worker, host, at_ns, operation) {
-            Err(Stop::Failed(failure)) if is_proven => report_malformed_reply(core, host, function, &failure.detail),
+        match self.add_to_history(run, worker, host, at_ns, operation) {
+            Err(Stop::Failed(failure)) if is_proven => report_malformed_reply(run, host, function, &failure.detail),
             added => added,
         }
     }
@@ -101,7 +97,7 @@ impl WorkerPool {
     /// event malformed.
     pub(super) fn add_to_history(
         &mut self,
-        core: &mut Core<'_>,
+        run: &mut RunState<'_>,
         worker: usize,
         host: usize,
         time_ns: u64,
@@ -116,15 +112,15 @@ impl WorkerPool {
         {
             return fail("client-works", format!("in the workload `{}`, {error}", self.table.kind.as_str()));
         }
-        core.record_operation(host, time_ns, operation);
+        run.record_operation(host, time_ns, operation);
         Ok(())
     }
 }
 
 /// Reports a reply of the wrong form as a violation, because the function has returned proper ones before.
-fn report_malformed_reply(core: &mut Core<'_>, host: usize, function: Function, problem: &str) -> Result<(), Stop> {
+fn report_malformed_reply(run: &mut RunState<'_>, host: usize, function: Function, problem: &str) -> Result<(), Stop> {
     let hint = "its earlier replies were valid, so either the server is wrong or the client prints an error";
     let objection = format!("{problem}; {hint}").into();
-    core.record_fact(host, Fact::Judged { objection, site: Some(frozen::malformed_reply(function.as_str())) });
+    run.record_fact(host, Fact::Judged { objection, site: Some(frozen::malformed_reply(function.as_str())) });
     Err(Stop::Violated)
 }
