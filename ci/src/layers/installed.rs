@@ -62,7 +62,7 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
             findings.extend(public_fields(file, &tokens, &["World"]));
         }
         findings.extend(other_workloads(file, &tokens, module));
-        if !is_within(module, "run/world") && module != "run/state" {
+        if !is_within(module, "run/world") && !is_within(module, "run/state") {
             findings.extend(shared_impls(file, &tokens));
         }
     }
@@ -200,12 +200,7 @@ fn shared_impls(file: &File, tokens: &[Token<'_>]) -> Vec<Finding> {
         let head = head.take_while(|token| !matches!(token.kind, Kind::Punctuation('{') | Kind::Ident("where")));
         let name = head.filter_map(name_of).last().filter(|name| SHARED.contains(name))?;
         let remedy = "write a function, or a method of the part that owns the state";
-        Some(Finding::new(
-            file,
-            tokens[at].line,
-            format!("`impl {name}` is outside run/world and run/state.rs"),
-            remedy,
-        ))
+        Some(Finding::new(file, tokens[at].line, format!("`impl {name}` is outside run/world and run/state"), remedy))
     };
     (0..tokens.len())
         .filter(|at| tokens[*at].kind == Kind::Ident("impl") && begins_item(*at))
