@@ -34,7 +34,7 @@ build() {
     # The job's settings are meant for the user's project. RUSTFLAGS would replace the flags in .cargo/config.toml.
     unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET RUSTUP_TOOLCHAIN
     local target=$RUNNER_TEMP/reenact-target
-    cargo build --locked --profile sim --package reenact --target-dir "$target"
+    cargo build --locked --profile sim --package reenact-cli --target-dir "$target"
     tar --create --gzip --file="$1.part" --directory="$target" sim/reenact
     mv "$1.part" "$1"
     rm --recursive --force "$target"

@@ -15,7 +15,7 @@ mkdir --parents "$out"
 # Builds the program, unless REENACT names one.
 need_program() {
     [ -z "$REENACT" ] || return 0
-    cargo build --locked --profile sim --package reenact
+    cargo build --locked --profile sim --package reenact-cli
     REENACT=$root/target/sim/reenact
 }
 

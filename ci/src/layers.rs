@@ -102,7 +102,7 @@ pub const CRATES: &[Crate] = &[
         never: &[],
     },
     Crate { folder: "scenarios/raft-kv", name: "raft-kv", may_use: &["env", "failpoints", "sim"], never: &["node"] },
-    Crate { folder: "scenarios/cli", name: "reenact", may_use: &["harness", "installed", "scenarios"], never: &[] },
+    Crate { folder: "scenarios/cli", name: "cli", may_use: &["harness", "installed", "scenarios"], never: &[] },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },
 ];
 
@@ -244,6 +244,11 @@ fn forbidden_dependencies(file: &File) -> Vec<Finding> {
 /// The tables of a manifest that list dependencies. The last one is for tests.
 pub const DEPENDENCIES: [&str; 3] = ["dependencies", "build-dependencies", "dev-dependencies"];
 
+/// Returns the name of a package without the prefix that all of ours have.
+pub fn short_name(package: &str) -> &str {
+    package.strip_prefix("reenact-").unwrap_or(package)
+}
+
 /// Returns the names of the dependencies in these tables, including those of single platforms.
 pub fn dependencies(manifest: &toml::Table, tables: &[&str]) -> Vec<String> {
     let platforms = manifest.get("target").and_then(toml::Value::as_table);
@@ -254,7 +259,7 @@ pub fn dependencies(manifest: &toml::Table, tables: &[&str]) -> Vec<String> {
             let entries = table.get(*kind).and_then(toml::Value::as_table);
             for (key, value) in entries.into_iter().flatten() {
                 let renamed = value.get("package").and_then(toml::Value::as_str);
-                names.push(renamed.unwrap_or(key).to_owned());
+                names.push(short_name(renamed.unwrap_or(key)).to_owned());
             }
         }
     }

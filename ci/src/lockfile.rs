@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use serde::Deserialize;
 
 use crate::finding::Finding;
-use crate::layers::{CRATES, DEPENDENCIES, dependencies};
+use crate::layers::{CRATES, DEPENDENCIES, dependencies, short_name};
 use crate::workspace::{File, Workspace};
 
 /// Crates that no crate may depend on, even indirectly, and the reasons.
@@ -45,6 +45,9 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
         Ok(Lockfile { packages }) => packages,
         Err(error) => return vec![Finding::new(file, 1, error.to_string(), "run `cargo generate-lockfile`")],
     };
+    for name in packages.iter_mut().flat_map(|package| package.dependencies.iter_mut().chain([&mut package.name])) {
+        *name = short_name(name).to_owned();
+    }
     workspace.manifests().for_each(|manifest| leave_out_tests(manifest, &mut packages));
     let foreign = packages.iter().filter_map(|package| foreign_source(file, package));
     foreign.chain(forbidden_in_trees(file, &packages)).collect()
@@ -55,7 +58,9 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
 fn leave_out_tests(manifest: &File, packages: &mut [Package]) {
     let Ok(manifest) = manifest.text.parse::<toml::Table>() else { return };
     let name = manifest.get("package").and_then(|package| package.get("name")).and_then(toml::Value::as_str);
-    let Some(package) = packages.iter_mut().find(|package| Some(&*package.name) == name) else { return };
+    let Some(package) = packages.iter_mut().find(|package| Some(&*package.name) == name.map(short_name)) else {
+        return;
+    };
     let [used @ .., tests] = &DEPENDENCIES;
     let (used, tests) = (dependencies(&manifest, used), dependencies(&manifest, &[tests]));
     package.dependencies.retain(|entry| {
@@ -66,8 +71,8 @@ fn leave_out_tests(manifest: &File, packages: &mut [Package]) {
 
 /// Returns the line that names the package.
 fn line(file: &File, package: &Package) -> usize {
-    let name = format!("name = \"{}\"", package.name);
-    file.text.lines().position(|line| line == name).map_or(1, |line| line + 1)
+    let names_it = |line: &str| Some(short_name(line.strip_prefix("name = \"")?.strip_suffix('"')?) == package.name);
+    file.text.lines().position(|line| names_it(line) == Some(true)).map_or(1, |line| line + 1)
 }
 
 fn foreign_source(file: &File, package: &Package) -> Option<Finding> {

@@ -12,7 +12,7 @@ use crate::workspace::{Workspace, root};
 #[test]
 #[ignore = "night: it builds the production binary"]
 fn the_production_binary_contains_no_failpoint_and_no_defect() {
-    let build = "build --release -p node --target-dir target/production --config ci/production.toml";
+    let build = "build --release -p reenact-node --target-dir target/production --config ci/production.toml";
     let status = Command::new(env!("CARGO")).args(build.split(' ')).current_dir(root()).status();
     assert!(status.expect("cargo starts").success(), "`cargo {build}` fails");
     let program = root().join("target/production/release/reenact-node");

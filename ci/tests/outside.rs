@@ -64,8 +64,8 @@ impl Outside {
     fn write(&self, path: &str, text: &str) {
         let mut text = text.to_owned();
         for (name, folder) in CRATES {
-            let local = format!("{name} = {{ path = {:?}", repository().join(folder));
-            text = text.replace(&format!("{name} = {{ {ADDRESS}"), &local);
+            let local = format!("reenact-{name} = {{ path = {:?}", repository().join(folder));
+            text = text.replace(&format!("reenact-{name} = {{ {ADDRESS}"), &local);
         }
         let path = self.0.path().join(path);
         fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("the folder is writable");
@@ -210,7 +210,8 @@ fn assert_commands_work(outside: &Outside, report: &str, checker: &str) {
 fn adapter(build: Build) -> Outside {
     let outside = Outside::new(build);
     let package = "[package]\nname = \"adapter\"\nedition = \"2024\"\n";
-    outside.write("Cargo.toml", &format!("{package}[dependencies]\nstorage = {{ {ADDRESS} }}\nsled = \"0.34\"\n"));
+    outside
+        .write("Cargo.toml", &format!("{package}[dependencies]\nreenact-storage = {{ {ADDRESS} }}\nsled = \"0.34\"\n"));
     outside
 }
 

@@ -59,7 +59,7 @@ fn main() -> ExitCode {
     if serves && failpoints::PRESENT {
         eprintln!(
             "reenact-node: this build holds failpoints and historic defects and serves nothing.\n\
-             Build it alone: cargo build --release -p node --target-dir target/production"
+             Build it alone: cargo build --release -p reenact-node --target-dir target/production"
         );
         return ExitCode::from(2);
     }

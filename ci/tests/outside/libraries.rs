@@ -14,8 +14,9 @@ pub fn compile(directory: &Path, arguments: &[&str]) {
     rustc.args(["--edition=2024", "--cfg=madsim"]).args(arguments).current_dir(directory);
     rustc.arg("-L").arg(std::env::current_exe().expect("the test has a file").with_file_name(""));
     let of_simulations = manifest.get("target").map(|target| &target["cfg(madsim)"]["dev-dependencies"]);
-    let is_named =
-        |name: &str| of_simulations.iter().chain([&&manifest["dependencies"]]).any(|it| it.get(name).is_some());
+    let is_named = |name: &str| {
+        of_simulations.iter().chain([&&manifest["dependencies"]]).any(|it| it.get(format!("reenact-{name}")).is_some())
+    };
     for (name, file) in built().into_iter().filter(|(name, _)| is_named(name)) {
         rustc.arg(format!("--extern={name}={file}"));
     }
@@ -27,7 +28,10 @@ pub fn compile(directory: &Path, arguments: &[&str]) {
 fn built() -> Vec<(String, String)> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["build", "--profile=sim", "--no-default-features", "--lib", "--message-format=json"]);
-    let output = cargo.args(["-p", "reenact", "-p", "scenarios", "-p", "storage"]).current_dir(repository()).output();
+    let output = cargo
+        .args(["-p", "reenact-cli", "-p", "reenact-scenarios", "-p", "reenact-storage"])
+        .current_dir(repository())
+        .output();
     let output = output.expect("cargo starts");
     assert!(output.status.success(), "{cargo:?} fails:\n{}", String::from_utf8_lossy(&output.stderr));
     let library = |line: &str| {

@@ -1,4 +1,4 @@
-//! Measures how many transactions per second this crate and the `adya` crate check: `cargo bench -p histories`.
+//! Measures how many transactions per second this crate and the `adya` crate check: `cargo bench -p reenact-histories`.
 //!
 //! Both read the same JSON text and check it for strict serializability, on one thread. The history is valid, so
 //! neither can stop early.

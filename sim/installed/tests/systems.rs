@@ -381,7 +381,7 @@ fn the_transactions_of_postgres_are_serializable() {
 #[test]
 #[ignore = "night: it builds the production binary"]
 fn the_production_binary_keeps_acknowledged_writes() {
-    let build = "build --release -p node --target-dir target/production --config ci/production.toml";
+    let build = "build --release -p reenact-node --target-dir target/production --config ci/production.toml";
     expect(Command::new(env!("CARGO")).args(build.split(' ')).current_dir(repository()), 0, &[]);
     let system = System::new("store.toml");
     let program = repository().join("target/production/release/reenact-node");

@@ -4,7 +4,7 @@
 //! `no-sync` defect, it acknowledges values that are not on the disk yet.
 //!
 //! ```sh
-//! cargo run --example register -p sim -- run --defect no-sync
+//! cargo run --example register -p reenact-sim -- run --defect no-sync
 //! ```
 
 use std::{io, process::ExitCode, time::Duration};
@@ -136,7 +136,7 @@ static RANDOM: Scenario<Register> = Scenario {
 };
 
 impl System for Register {
-    const COMMAND: &'static str = "cargo run --example register -p sim --";
+    const COMMAND: &'static str = "cargo run --example register -p reenact-sim --";
 
     harness::small_system!();
 

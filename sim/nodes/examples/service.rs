@@ -4,7 +4,7 @@
 //! TCP, and with simulated processes, disks and networks. The simulation cuts the power of the
 //! server and checks that no acknowledged number is lost.
 //!
-//! `cargo run --example service -p sim`
+//! `cargo run --example service -p reenact-sim`
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "an example")]
 

@@ -1,7 +1,7 @@
 //! Script tests of disk, network, clock and process. The scripts are in `tests/scripts/*.txt`.
 //!
 //! Each script runs in one simulation. A line is `command => answer`. Empty lines and lines that
-//! begin with `#` are comments. `SIM_REWRITE=1 cargo test -p sim --test simulation` writes the
+//! begin with `#` are comments. `SIM_REWRITE=1 cargo test -p reenact-sim --test simulation` writes the
 //! current answers into the scripts. Commit such a change only if you understand its cause.
 
 use std::{collections::BTreeMap, fmt::Write as _, path::Path, sync::Arc, time::Duration};
