@@ -4,7 +4,7 @@
 //! line when it is started as `BINARY --exact OPTIONS -- TEST reenact ARGUMENTS`: that runs one test, which finds the
 //! arguments here. Workers and suggested commands repeat the same selection.
 
-use std::{ffi::OsString, process::Command};
+use std::{ffi::OsString, path::PathBuf, process::Command};
 
 use rustix::process::{Signal, set_parent_process_death_signal};
 
@@ -54,6 +54,15 @@ impl SelectedTest {
         let earlier = if number.is_empty() { 0 } else { number.parse().ok()? };
         Some((Self { name: name.to_str()?.to_owned(), earlier }, dashes + 3))
     }
+}
+
+/// Returns the target directory of the cargo that runs this test, or `target` if none does.
+pub fn target_directory() -> PathBuf {
+    let ask = |cargo| {
+        let output = Command::new(cargo).args(["metadata", "--no-deps", "--format-version=1"]).output().ok()?;
+        Some(serde_json::from_slice::<serde_json::Value>(&output.stdout).ok()?["target_directory"].as_str()?.into())
+    };
+    std::env::var_os("CARGO").and_then(ask).unwrap_or_else(|| "target".into())
 }
 
 /// Ties the command line of a test to the test or the cargo that started it.

@@ -29,7 +29,6 @@
 //! `docs/your-system.md` is the guide.
 
 mod assertions;
-mod builder;
 mod commands;
 mod hooks;
 mod invariant;
@@ -41,15 +40,13 @@ mod outages;
 mod plans;
 mod recovery;
 mod registers;
-mod script;
 mod setup;
 mod system;
 mod unserved;
 
-pub use self::{
-    builder::{Call, Cluster, Me, Tolerate},
-    invariant::{Checked, Event},
-    script::Script,
-};
-#[doc(inline)]
-pub use crate::__check as check;
+pub use ::cluster::{Call, Checked, Event, Me, Script, Tolerate, check};
+
+pub use self::commands::Tasks;
+
+/// A cluster that runs in this simulator. Each test compiles the runner for its own facts, unlike `reenact::Cluster`.
+pub type Cluster<F> = ::cluster::Cluster<F, Tasks>;

@@ -45,8 +45,8 @@ use fault::{FaultHit, Faults, Patches};
 use file::Content;
 use names::{NameStatus, Names, Node};
 
+pub use cluster::action::CrashKeep;
 pub use control::{DiskControl, FaultGuard};
-pub use crash::CrashKeep;
 pub use disks::DiskModel;
 pub use env::{Open, Stat};
 pub use fault::{Fault, FaultRule};

@@ -41,6 +41,7 @@ mod handle;
 mod holds;
 mod supervisor;
 
+pub use cluster::Exit;
 pub(crate) use excuses::{Injected, InjectedErrors};
 use handle::spawn_on;
 pub use handle::{Handle, Task};
@@ -100,30 +101,6 @@ impl fmt::Display for ProcessFailure {
             other => write!(f, "ended: {other:?}")?,
         }
         write!(f, " (after {:?})", Duration::from_nanos(*true_ns))
-    }
-}
-
-/// How the main function of a process returns.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Exit {
-    /// Without an error.
-    Done,
-    /// With an error and its text.
-    Failed(Arc<str>),
-}
-
-impl From<()> for Exit {
-    fn from((): ()) -> Self {
-        Exit::Done
-    }
-}
-
-impl<E: fmt::Display> From<Result<(), E>> for Exit {
-    fn from(result: Result<(), E>) -> Self {
-        match result {
-            Ok(()) => Exit::Done,
-            Err(error) => Exit::Failed(error.to_string().into()),
-        }
     }
 }
 

@@ -32,8 +32,8 @@ use harness::{
     system::Setup as _,
 };
 
+pub use cluster::action::ROLES;
 pub use recorder::Recorder;
-pub use roles::ROLES;
 pub use steps::{ActiveFault, Actor, Busy, Steps};
 
 use crate::{

@@ -12,7 +12,6 @@
 //! | [`knobs`] | the speed of disks and links |
 //! | [`random`] | parts of random plans |
 
-mod action;
 mod clients;
 mod expectations;
 mod faults;
@@ -27,8 +26,9 @@ mod state;
 mod times;
 mod upgrade;
 
+pub use cluster::action::{Action, DiskFault, FilterAction, MessageKind, Operation, Release};
+
 pub use self::{
-    action::{Action, DiskFault, FilterAction, MessageKind, Operation, Release},
     faults::STALL,
     hooks::{Hooks, Lasting},
     machine::{Incarnation, Machine},

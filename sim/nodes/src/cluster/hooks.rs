@@ -2,10 +2,14 @@
 
 use std::{
     pin::pin,
-    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
+use cluster::{Definition, Stop};
 use env::{BoxFuture, Env, event::Facts};
 use futures::future::{Either, select};
 use harness::{
@@ -17,7 +21,7 @@ use harness::{
 use tokio::sync::{Notify, oneshot};
 
 use super::{
-    Call, Cluster, Me, assertions, obligations,
+    Call, Me, assertions, obligations,
     registers::{Client, Workload},
     system::{Declared, installed},
 };
@@ -69,6 +73,20 @@ pub(super) fn message_kind<F: Facts>(frame: &[u8]) -> Option<&'static str> {
     crate::panics::catch(|| classify(frame)).ok()
 }
 
+#[derive(Debug)]
+struct StopRequest {
+    handle: Handle,
+    is_handled: AtomicBool,
+}
+
+impl Stop for StopRequest {
+    fn requested(&self) -> BoxFuture<'static, ()> {
+        self.is_handled.store(true, Relaxed);
+        let handle = self.handle.clone();
+        Box::pin(async move { handle.stop_requested().await })
+    }
+}
+
 /// Runs `main`. A request to stop ends it at once, as SIGTERM does without a handler, unless it `handles_stop` or
 /// has waited for Ctrl-C.
 async fn until_stopped(handle: Handle, main: impl Future<Output: Into<Exit>>, handles_stop: impl Fn() -> bool) -> Exit {
@@ -82,7 +100,7 @@ async fn until_stopped(handle: Handle, main: impl Future<Output: Into<Exit>>, ha
 
 /// A cluster in one run.
 pub(super) struct Running<F: Facts> {
-    pub(super) cluster: &'static Cluster<F>,
+    pub(super) cluster: &'static Definition<F>,
     pub(super) runner: Arc<Runner<Declared<F>>>,
     pub(super) workload: Arc<Workload>,
     /// The operator's environment, and the signal that it is set.
@@ -109,20 +127,11 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
                 .start(name, move |handle, env| Client::new(runner.clone(), workload.clone(), handle, env).work());
         };
 
-        let number = 1 + peers.iter().take_while(|peer| *peer != name).count() as u64;
         let nodes = setup.node_names();
         self.runner.start_from(group.place, name, move |handle, env| {
-            let me = Me {
-                name: handle.name().to_string(),
-                number,
-                peers: peers.clone(),
-                nodes: nodes.clone(),
-                release: machine.release(),
-                handle: handle.clone(),
-                handles_stop: Arc::default(),
-            };
-            let handles_stop = me.handles_stop.clone();
-            until_stopped(handle, (group.main)(env, me), move || handles_stop.load(Relaxed))
+            let stop = Arc::new(StopRequest { handle: handle.clone(), is_handled: AtomicBool::new(false) });
+            let me = Me::new(handle.name().to_string(), peers.clone(), nodes.clone(), machine.release(), stop.clone());
+            until_stopped(handle, (group.main)(env, me), move || stop.is_handled.load(Relaxed))
         });
     }
 
@@ -153,7 +162,7 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
         let (kind, operate) = operations.iter().find(|it| it.0 == operation.as_str()).expect("the parser knows it");
         let nodes = self.runner.run.plan.setup.node_names();
         let lost = nodes.iter().filter(|node| self.runner.machine(node).is_lost()).cloned().collect();
-        let call = Call { node: node.to_string(), argument: *argument, nodes, lost };
+        let call = Call::new(node.to_string(), *argument, nodes, lost);
 
         let env = self.operator.0.get().expect("the operator has booted").clone();
         let (sender, result) = oneshot::channel();

@@ -1,7 +1,11 @@
 //! Runs the closures that state a cluster's properties.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use cluster::{
+    Checked, Event,
+    property::{Closure, Property},
+};
 use env::event::Facts;
 use harness::{
     Body,
@@ -11,62 +15,6 @@ use harness::{
 
 use super::system::{Declared, installed};
 use crate::panics;
-
-/// The result of a property for one event: `None` if the event does not concern it, or else [`check!`](super::check).
-pub type Checked = Option<Result<(), String>>;
-
-/// Tests a condition in the closure of an invariant. The remaining arguments describe a violation, as for `format!`.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __check {
-    ($condition:expr $(,)?) => {
-        $crate::__check!($condition, "`{}` is false", stringify!($condition))
-    };
-    ($condition:expr, $($message:tt)+) => {
-        ::core::option::Option::Some(if $condition { Ok(()) } else { Err(format!($($message)+)) })
-    };
-}
-
-/// An event, as an invariant sees it.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Event<'a, F> {
-    /// The process that the event is about.
-    pub node: &'static str,
-    /// For a fact, the number of times that the process has started.
-    pub incarnation: u32,
-    /// The true time since the run began.
-    pub time: Duration,
-    /// The fact, if the process reported one.
-    pub fact: Option<&'a F>,
-    /// The simulator's event otherwise, such as a start, an exit or a file operation.
-    pub simulator: Option<&'a SimulatorEvent>,
-    /// The nodes of this run, without those that are lost for good.
-    pub nodes: &'a [&'static str],
-}
-
-type Closure<F> = Box<dyn FnMut(Event<'_, F>) -> Checked + Send>;
-
-/// A named closure, with the constructor of its state.
-pub(super) struct Property<F> {
-    pub(super) name: &'static str,
-    create: Box<dyn Fn() -> Closure<F> + Send + Sync>,
-}
-
-impl<F: Facts> Property<F> {
-    pub(super) fn new<T: Send + 'static>(
-        name: &'static str,
-        state: impl Fn() -> T + Send + Sync + 'static,
-        check: impl Fn(&mut T, Event<'_, F>) -> Checked + Send + Sync + 'static,
-    ) -> Self {
-        let check = Arc::new(check);
-        let create = move || -> Closure<F> {
-            let (mut state, check) = (state(), check.clone());
-            Box::new(move |event| check(&mut state, event))
-        };
-        Self { name, create: Box::new(create) }
-    }
-}
 
 /// The closure of a property in one run.
 pub(super) struct Running<F> {
@@ -96,7 +44,7 @@ impl<F: Facts> Running<F> {
             self.nodes.retain(|other| *other != node);
         }
         let (incarnation, time) = (event.incarnation, Duration::from_nanos(event.time_ns));
-        let event = Event { node, incarnation, time, fact, simulator, nodes: &self.nodes };
+        let event = Event::new((node, incarnation, time), (fact, simulator), &self.nodes);
         panics::catch(|| (self.closure)(event))
             .unwrap_or_else(|panic| Some(Err(format!("panicked at {}: {}", panic.location, panic.message))))
     }

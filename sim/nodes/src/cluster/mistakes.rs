@@ -1,5 +1,6 @@
 //! Finds mistakes in the definition of a cluster. Each message names the remedy.
 
+use cluster::Definition;
 use env::event::Facts;
 use harness::{
     GenerateOptions, Plan,
@@ -7,7 +8,7 @@ use harness::{
 };
 
 use super::{
-    Cluster, Tolerate,
+    Tolerate,
     plans::{self, ROLLBACK},
     system::{Declared, TABLE_MAX, installed},
 };
@@ -23,7 +24,7 @@ const COUNT_MAX: u64 = 1_000;
 const RECOVERY_SECONDS_MAX: u64 = 600;
 
 /// Returns the first mistake that shows without running the cluster.
-pub(super) fn check<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
+pub(super) fn check<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
     let recoveries = cluster.tolerated.iter().filter(|fault| matches!(fault, Tolerate::LostMajority(_)));
     let calls: Vec<&str> = cluster.single_calls.iter().copied().chain(recoveries.map(|_| "LostMajority")).collect();
     if let Some(method) = calls.iter().find(|method| calls.iter().filter(|other| other == method).count() > 1) {
@@ -56,7 +57,7 @@ pub(super) fn check<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
     Ok(())
 }
 
-fn check_sizes<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
+fn check_sizes<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
     let groups = cluster.groups.iter().chain(&cluster.clients).map(|group| (group.name, group.range()));
     let clients = cluster.registers.iter().map(|(count, _)| ("linearizable", *count..=*count));
     for (name, counts) in groups.chain(clients).chain([("keys", cluster.keys..=cluster.keys)]) {
@@ -102,7 +103,7 @@ fn check_sizes<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
     Ok(())
 }
 
-fn check_names<F: Facts>(cluster: &Cluster<F>) -> Result<(), String> {
+fn check_names<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
     let processes = [cluster.node_names(), cluster.client_names()].concat();
     let roles = cluster.roles.iter().map(|(name, _)| *name);
     let properties =

@@ -1,5 +1,6 @@
 //! The state that a run derives from its events: roles, starts, and the properties that need not always hold.
 
+use cluster::property::Property;
 use env::event::Facts;
 use harness::{
     Body, Event,
@@ -9,7 +10,7 @@ use harness::{
 
 use super::{
     Checked,
-    invariant::{Property, Running},
+    invariant::Running,
     linearizable::Operation,
     system::{Declared, installed},
 };

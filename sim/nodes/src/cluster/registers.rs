@@ -5,7 +5,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt::Display,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -13,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-use env::{BoxFuture, Env, event::Facts};
+use cluster::registers::Registers;
+use env::{Env, event::Facts};
 use harness::{
     evidence::{Row, Term},
     plan::{Nanos, Ratio},
@@ -51,38 +51,6 @@ const NEVER_RETURNED: &str =
 
 /// The pause before a final operation is repeated.
 const AGAIN: Duration = Duration::from_millis(50);
-
-/// Creates the user's client.
-pub(super) type Connect<F> = Box<dyn Fn(Env<F>, Vec<String>) -> Box<dyn Registers> + Send + Sync>;
-
-/// The user's client, without its type.
-pub(super) trait Registers: Send {
-    /// Writes `value` if there is one, and otherwise reads.
-    fn perform(&mut self, key: u64, value: Option<u64>) -> BoxFuture<'_, Result<Option<u64>, String>>;
-}
-
-type Read<C, E> = for<'a> fn(&'a mut C, u64) -> BoxFuture<'a, Result<Option<u64>, E>>;
-type Write<C, E> = for<'a> fn(&'a mut C, u64, u64) -> BoxFuture<'a, Result<(), E>>;
-
-pub(super) fn erase<C, E>(client: C, read: Read<C, E>, write: Write<C, E>) -> Box<dyn Registers>
-where
-    C: Send + 'static,
-    E: Display + 'static,
-{
-    Box::new((client, read, write))
-}
-
-impl<C: Send, E: Display> Registers for (C, Read<C, E>, Write<C, E>) {
-    fn perform(&mut self, key: u64, value: Option<u64>) -> BoxFuture<'_, Result<Option<u64>, String>> {
-        let (client, read, write) = self;
-        Box::pin(async move {
-            match value {
-                Some(value) => write(client, key, value).await.map(|()| None).map_err(|error| error.to_string()),
-                None => read(client, key).await.map_err(|error| error.to_string()),
-            }
-        })
-    }
-}
 
 /// The state that the clients of a run share.
 #[derive(Default)]

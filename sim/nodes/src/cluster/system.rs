@@ -5,6 +5,7 @@
 
 use std::{any::Any, marker::PhantomData, sync::OnceLock};
 
+use cluster::Definition;
 use env::event::Facts;
 use failpoints::Catalog;
 use harness::{
@@ -18,7 +19,7 @@ use harness::{
 };
 
 use super::{
-    Cluster, hooks,
+    hooks,
     invariant::Invariant,
     linearizable::{Linearizable, Operation},
     obligations::Obligations,
@@ -47,7 +48,7 @@ static INSTALLED: OnceLock<Box<dyn Any + Send + Sync>> = OnceLock::new();
 
 /// The cluster of this process, with the tables that are derived from it.
 pub(super) struct Installed<F: Facts> {
-    pub(super) cluster: Cluster<F>,
+    pub(super) cluster: Definition<F>,
     test_name: String,
     checks: Vec<CheckSpec<Declared<F>>>,
     scenarios: Vec<&'static Scenario<Declared<F>>>,
@@ -58,7 +59,7 @@ pub(super) struct Installed<F: Facts> {
 }
 
 /// Makes `cluster` the system of this process. Panics if there already is one.
-pub(super) fn install<F: Facts>(cluster: Cluster<F>, test_name: String) {
+pub(super) fn install<F: Facts>(cluster: Definition<F>, test_name: String) {
     let makers: [Make<F>; TABLE_MAX] = for_each_position!(make_invariant);
     let spec = |name, property, source, make| CheckSpec {
         name,
@@ -111,23 +112,6 @@ impl<F: Facts> Installed<F> {
 
     pub(super) fn is_node(&self, name: &str) -> bool {
         self.names[..self.node_count].iter().any(|node| node == name)
-    }
-}
-
-impl<F> Cluster<F> {
-    /// Returns the names of the nodes in the largest cluster.
-    pub(super) fn node_names(&self) -> Vec<String> {
-        self.groups.iter().flat_map(|group| group.names(*group.range().end())).collect()
-    }
-
-    pub(super) fn register_clients(&self) -> Vec<String> {
-        let count = self.registers.as_ref().map_or(0, |(count, _)| *count);
-        (1..=count).map(|number| format!("client-{number}")).collect()
-    }
-
-    pub(super) fn client_names(&self) -> Vec<String> {
-        let own = self.clients.iter().flat_map(|group| group.names(*group.range().end()));
-        self.register_clients().into_iter().chain(own).collect()
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use cluster::action::CrashKeep;
 use disks::{COMMITTED_AFTER, Contents, Disk, DiskModel, Item, Name, WRITTEN_AFTER, cut};
 use harness::survival::{OtherLoss, PowerLoss, Survivors};
 use spin::Mutex;
@@ -19,42 +20,23 @@ use super::{
 };
 use crate::seed::Stream;
 
-/// Which unsynced changes survive a crash.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum CrashKeep {
-    /// None.
-    Nothing,
-    /// All changes up to a random one, of which a random part survives.
-    Prefix,
-    /// A random subset of the 512-byte sectors and of the changes of names.
-    Sectors,
-    /// All.
-    Everything,
-    /// A random choice that ext4 can make.
-    Ext4,
-    /// A random choice, often one that ext4 can make.
-    Seeded,
+fn draw_model(keep: CrashKeep, stream: &mut Stream) -> DiskModel {
+    match keep {
+        CrashKeep::Ext4 => DiskModel::Ext4,
+        CrashKeep::Seeded if stream.ratio(1, 2) => DiskModel::Ext4,
+        _ => DiskModel::Posix,
+    }
 }
 
-impl CrashKeep {
-    fn model(self, stream: &mut Stream) -> DiskModel {
-        match self {
-            Self::Ext4 => DiskModel::Ext4,
-            Self::Seeded if stream.ratio(1, 2) => DiskModel::Ext4,
-            _ => DiskModel::Posix,
-        }
-    }
-
-    fn draw(self, disk: &Disk, items: &[Item], model: DiskModel, stream: &mut Stream) -> Vec<bool> {
-        let survivors = match self {
-            Self::Nothing => Survivors::Nothing,
-            Self::Prefix => Survivors::Before(cut(items, stream)),
-            Self::Sectors => Survivors::Half,
-            Self::Everything => Survivors::Everything,
-            Self::Ext4 | Self::Seeded => return disk.draw(items, model, stream),
-        };
-        disk.draw_as(items, model, survivors, stream)
-    }
+fn draw_survivors(keep: CrashKeep, disk: &Disk, items: &[Item], model: DiskModel, stream: &mut Stream) -> Vec<bool> {
+    let survivors = match keep {
+        CrashKeep::Nothing => Survivors::Nothing,
+        CrashKeep::Prefix => Survivors::Before(cut(items, stream)),
+        CrashKeep::Sectors => Survivors::Half,
+        CrashKeep::Everything => Survivors::Everything,
+        CrashKeep::Ext4 | CrashKeep::Seeded => return disk.draw(items, model, stream),
+    };
+    disk.draw_as(items, model, survivors, stream)
 }
 
 /// The part of the changes that the disk has written without a sync. Linux does this after some seconds.
@@ -184,13 +166,13 @@ impl Crash {
         stream: &mut Stream,
         description: Option<&mut PowerLoss>,
     ) -> Tree {
-        let model = other.map_or_else(|| keep.model(stream), |other| other.model);
+        let model = other.map_or_else(|| draw_model(keep, stream), |other| other.model);
         if model != DiskModel::Posix {
             self.disk.commit_up_to(self.committed);
         }
         let items = self.disk.items(model);
         let kept = match other {
-            None => keep.draw(&self.disk, &items, model, stream),
+            None => draw_survivors(keep, &self.disk, &items, model, stream),
             Some(other) => other.kept(&self.disk, &items),
         };
         description.into_iter().for_each(|loss| loss.describe(&self.disk, &items, &kept));

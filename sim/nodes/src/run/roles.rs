@@ -10,12 +10,6 @@ use harness::{
 
 use super::Steps;
 
-/// The roles of every system that lists them under `harness::plan::name::ROLES`.
-///
-/// `reporter` is the process whose event set off the step, or the nearest step that it follows. `same` is the process
-/// at which the nearest step that it follows was aimed.
-pub const ROLES: &[&str] = &["reporter", "same"];
-
 impl<S: System> Steps<S> {
     /// Returns a step's action with processes in place of its roles. The error is a role that no process has.
     pub(super) fn resolve_roles(&self, position: usize) -> Result<S::Action, String> {

@@ -5,7 +5,11 @@ use harness::plan::{
     field::quote, vocabulary::Draw,
 };
 
-use crate::disk::CrashKeep;
+/// The roles of every system that lists them under `harness::plan::name::ROLES`.
+///
+/// `reporter` is the process whose event set off the step, or the nearest step that it follows. `same` is the process
+/// at which the nearest step that it follows was aimed.
+pub const ROLES: &[&str] = &["reporter", "same"];
 
 harness::actions! {
     /// A process loses power and starts again.
@@ -287,8 +291,8 @@ harness::actions! {
     Forbid "forbid", r#"{ on = { fact = "elected", node = "node-2" }, within = "2s", do = "forbid" }"# {}
 
     impl {
-        const KNOBS: &'static [KnobSpec] = super::knobs::TABLE;
-        const ROLES: &'static [&'static str] = crate::run::ROLES;
+        const KNOBS: &'static [KnobSpec] = crate::knobs::TABLE;
+        const ROLES: &'static [&'static str] = ROLES;
 
     }
 }
@@ -379,6 +383,23 @@ harness::closed_list! {
         /// The message arrives when the filter ends.
         Hold = "hold",
     }
+}
+
+/// Which unsynced changes survive a crash.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum CrashKeep {
+    /// None.
+    Nothing,
+    /// All changes up to a random one, of which a random part survives.
+    Prefix,
+    /// A random subset of the 512-byte sectors and of the changes of names.
+    Sectors,
+    /// All.
+    Everything,
+    /// A random choice that ext4 can make.
+    Ext4,
+    /// A random choice, often one that ext4 can make.
+    Seeded,
 }
 
 const KEEP_WORDS: [(&str, CrashKeep); 6] = [

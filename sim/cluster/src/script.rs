@@ -7,10 +7,7 @@ use harness::{
     plan::{Nanos, Node, On, PointAction, Site, Step, When},
 };
 
-use crate::{
-    disk::CrashKeep,
-    runner::{Action, FilterAction, MessageKind, Operation, Release},
-};
+use crate::action::{Action, CrashKeep, FilterAction, MessageKind, Operation, Release};
 
 /// The steps of a scenario. Each begins right after the one before has begun, unless the script waits in between.
 ///
@@ -30,11 +27,13 @@ pub struct Script {
 }
 
 impl Script {
-    pub(super) fn new(within: Nanos, stream: Stream) -> Self {
+    #[doc(hidden)]
+    pub fn new(within: Nanos, stream: Stream) -> Self {
         Self { within, stream, steps: Vec::new(), triggers: Vec::new(), previous: None, wait: Nanos::ZERO, on: None }
     }
 
-    pub(super) fn finish(mut self) -> (Vec<Step<Action>>, Vec<String>) {
+    #[doc(hidden)]
+    pub fn finish(mut self) -> (Vec<Step<Action>>, Vec<String>) {
         self.end_waiting();
         (self.steps, self.triggers)
     }

@@ -1,0 +1,261 @@
+//! The builder with which users define a cluster.
+
+use std::{fmt::Display, marker::PhantomData, ops::RangeInclusive, path::PathBuf, process::ExitCode, time::Duration};
+
+use env::{BoxFuture, Env, event::Facts};
+use failpoints::{DefectTable, SiteTable};
+
+use crate::{
+    Call, Checked, Entry, Event, Exit, Me, Script, Simulator, Tolerate,
+    definition::{Definition, Group, Operate},
+    property::Property,
+    registers,
+};
+
+/// A system under test. `F` is the `Fact` enum that `facts!` defines, and `S` is the simulator.
+///
+/// End the definition with [`Cluster::test`] or [`Cluster::main`], which report any mistake in it.
+#[must_use = "a cluster does nothing until you call `test` or `main`"]
+pub struct Cluster<F, S> {
+    definition: Definition<F>,
+    simulator: PhantomData<S>,
+}
+
+impl<F: Facts, S: Simulator> Default for Cluster<F, S> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<F: Facts, S: Simulator> Cluster<F, S> {
+    /// Starts a definition.
+    pub fn new() -> Self {
+        Self { definition: Definition::new(), simulator: PhantomData }
+    }
+
+    fn only_once(mut self, method: &'static str) -> Self {
+        self.definition.single_calls.push(method);
+        self
+    }
+
+    /// Adds the nodes `NAME-1`, `NAME-2` and so on. Each random plan draws their number from `counts`.
+    ///
+    /// `main` is called at each start. A node that panics or returns an error fails the run.
+    #[track_caller]
+    pub fn nodes<Fut: Future<Output: Into<Exit>> + Send + 'static>(
+        mut self,
+        name: &'static str,
+        counts: RangeInclusive<u64>,
+        main: impl Fn(Env<F>, Me) -> Fut + Send + Sync + 'static,
+    ) -> Self {
+        self.definition.groups.push(Group::new(name, Some(counts), main));
+        self
+    }
+
+    /// Adds a single node, whose name has no number.
+    #[track_caller]
+    pub fn node<Fut: Future<Output: Into<Exit>> + Send + 'static>(
+        mut self,
+        name: &'static str,
+        main: impl Fn(Env<F>, Me) -> Fut + Send + Sync + 'static,
+    ) -> Self {
+        self.definition.groups.push(Group::new(name, None, main));
+        self
+    }
+
+    /// Adds the clients `NAME-1` to `NAME-COUNT`. Faults cut their links, but never restart them.
+    #[track_caller]
+    pub fn clients<Fut: Future<Output: Into<Exit>> + Send + 'static>(
+        mut self,
+        name: &'static str,
+        count: u64,
+        main: impl Fn(Env<F>, Me) -> Fut + Send + Sync + 'static,
+    ) -> Self {
+        self.definition.clients.push(Group::new(name, Some(count..=count), main));
+        self
+    }
+
+    /// Adds the clients `client-1` to `client-COUNT`, which read and write keys, and checks linearizability.
+    ///
+    /// `connect` gets the names of the nodes. A read returns `None` for a key that was never written. An error means
+    /// that the outcome is unknown. A slow call runs on while a fresh client takes over. After the faults end, each
+    /// client must read and write successfully.
+    #[expect(clippy::type_complexity, reason = "an alias would hide the signatures that users must write")]
+    pub fn linearizable<C: Send + 'static, E: Display + 'static>(
+        mut self,
+        count: u64,
+        connect: impl Fn(Env<F>, Vec<String>) -> C + Send + Sync + 'static,
+        read: for<'a> fn(&'a mut C, u64) -> BoxFuture<'a, Result<Option<u64>, E>>,
+        write: for<'a> fn(&'a mut C, u64, u64) -> BoxFuture<'a, Result<(), E>>,
+    ) -> Self {
+        self.definition.registers =
+            Some((count, Box::new(move |env, nodes| registers::erase(connect(env, nodes), read, write))));
+        self.only_once("linearizable")
+    }
+
+    /// Limits the clients of [`Cluster::linearizable`] to the keys below `count`. The default is 8.
+    pub fn keys(mut self, count: u64) -> Self {
+        self.definition.keys = count;
+        self.only_once("keys")
+    }
+
+    /// Adds a property that must hold at every event. `state` creates the closure's memory for each run.
+    ///
+    /// The closure returns `None` for an event that does not concern it, and otherwise [`check!`](crate::check).
+    pub fn invariant<T: Send + 'static>(
+        mut self,
+        name: &'static str,
+        state: impl Fn() -> T + Send + Sync + 'static,
+        check: impl Fn(&mut T, Event<'_, F>) -> Checked + Send + Sync + 'static,
+    ) -> Self {
+        self.definition.invariants.push(Property::new(name, state, check));
+        self
+    }
+
+    /// Adds a property that must come true after the faults end, such as that all replicas have caught up.
+    ///
+    /// The closure is that of an [invariant](Cluster::invariant), but it only has to hold at one event.
+    pub fn eventually<T: Send + 'static>(
+        mut self,
+        name: &'static str,
+        state: impl Fn() -> T + Send + Sync + 'static,
+        check: impl Fn(&mut T, Event<'_, F>) -> Checked + Send + Sync + 'static,
+    ) -> Self {
+        self.definition.goals.push(Property::new(name, state, check));
+        self
+    }
+
+    /// Adds a state that some run must reach, such as that a follower installs a snapshot.
+    ///
+    /// The closure is that of an [invariant](Cluster::invariant), but it only has to hold at one event of one run.
+    pub fn sometimes<T: Send + 'static>(
+        mut self,
+        name: &'static str,
+        state: impl Fn() -> T + Send + Sync + 'static,
+        check: impl Fn(&mut T, Event<'_, F>) -> Checked + Send + Sync + 'static,
+    ) -> Self {
+        self.definition.sometimes.push(Property::new(name, state, check));
+        self
+    }
+
+    /// Declares that a node of `group` is ready once it has reported `fact` since its start.
+    ///
+    /// Rolling upgrades and [`Cluster::at_most_out`] wait for that, and each node must be ready after the faults.
+    pub fn ready(mut self, group: &'static str, fact: &'static str) -> Self {
+        self.definition.ready.push((group, fact));
+        self
+    }
+
+    /// Skips each step that would take more than `count` nodes of a group out at once.
+    ///
+    /// A node is out while it is down, not ready, paused or cut off, or while its disk hangs or it gets errors.
+    pub fn at_most_out(mut self, count: u64) -> Self {
+        self.definition.out_max = Some(count);
+        self.only_once("at_most_out")
+    }
+
+    /// Sets how long the system may take to make progress after the faults end. The default is a minute, or more for a
+    /// system that starts slowly. A longer time also applies to starts, shutdowns, admin operations and late replies.
+    pub fn recovers_within(mut self, limit: Duration) -> Self {
+        self.definition.recovers_within = Some(limit);
+        self.only_once("recovers_within")
+    }
+
+    /// Names the releases that nodes can run as, the oldest first. Random plans upgrade to the next one, and roll back.
+    pub fn releases(mut self, releases: impl IntoIterator<Item = &'static str>) -> Self {
+        self.definition.releases = releases.into_iter().collect();
+        self.only_once("releases")
+    }
+
+    /// Adds the `TABLE` of a `failpoints::sites!` module. Random plans delay its sites, and make them `return`.
+    pub fn failpoints(mut self, table: SiteTable) -> Self {
+        self.definition.sites.push(table);
+        self
+    }
+
+    /// Adds the `TABLE` of a `failpoints::defects!` module, whose bugs `--defect` switches on.
+    pub fn defects(mut self, table: DefectTable) -> Self {
+        self.definition.defects.push(table);
+        self
+    }
+
+    /// Names the kinds of messages between nodes, for `filter` steps and reports. `kind` classifies a frame.
+    pub fn messages(
+        mut self,
+        kinds: impl IntoIterator<Item = &'static str>,
+        kind: impl Fn(&[u8]) -> &'static str + Send + Sync + 'static,
+    ) -> Self {
+        self.definition.messages = kinds.into_iter().collect();
+        self.definition.message_kind = Some(Box::new(kind));
+        self.only_once("messages")
+    }
+
+    /// Adds an admin operation, which runs in the process `operator`. An error means that the system refused it.
+    pub fn operation<E: Display, Fut: Future<Output = Result<(), E>> + Send + 'static>(
+        mut self,
+        name: &'static str,
+        operate: impl Fn(Env<F>, Call) -> Fut + Send + Sync + 'static,
+    ) -> Self {
+        let operate: Operate<F> = Box::new(move |env, call| {
+            let operation = operate(env, call);
+            Box::pin(async move { operation.await.map_err(|error| error.to_string()) })
+        });
+        self.definition.operations.push((name, operate));
+        self
+    }
+
+    /// Adds a role that steps can name instead of a node. It belongs to the node that last reported `fact`.
+    pub fn role(mut self, name: &'static str, fact: &'static str) -> Self {
+        self.definition.roles.push((name, fact));
+        self
+    }
+
+    /// Lets random plans inject further faults.
+    pub fn tolerates(mut self, faults: impl IntoIterator<Item = Tolerate>) -> Self {
+        self.definition.tolerated.extend(faults);
+        self
+    }
+
+    /// Keeps random plans from using these kinds of steps, such as `clock`, or from rolling back (`rollback`).
+    pub fn without(mut self, steps: impl IntoIterator<Item = &'static str>) -> Self {
+        self.definition.without.extend(steps);
+        self
+    }
+
+    /// Adds a named scenario. `write` adds its steps, once for each seed.
+    pub fn scenario(mut self, name: &'static str, write: impl Fn(&mut Script) + Send + Sync + 'static) -> Self {
+        self.definition.scenarios.push((name, Box::new(write)));
+        self
+    }
+
+    /// Adds a directory of saved plans that [`Cluster::test`] replays. It is relative to the package.
+    pub fn regressions(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.definition.regressions.push(directory.into());
+        self
+    }
+
+    /// Runs Reenact's command line for this cluster. Call it from `main`.
+    #[track_caller]
+    pub fn main(self) -> ExitCode {
+        S::start(self.definition, Entry::Main)
+    }
+
+    /// Replays the [kept plans](Cluster::regressions), then runs 200 seeds of each scenario and of random plans. Call
+    /// it from a `#[test]`. `REENACT_SEEDS=1..5000` selects other seeds. It prints a summary even if it passes.
+    ///
+    /// # Panics
+    /// If a run fails, or if the runs prove nothing. The message has the command that reproduces the failure.
+    #[track_caller]
+    pub fn test(self) {
+        S::start(self.definition, Entry::Test);
+    }
+
+    /// Runs one command in a `#[test]`, such as `run --defect no-sync`. Spaces separate the arguments.
+    ///
+    /// # Panics
+    /// If the exit status is not `status`, or the output lacks `text`. A violation gives 1, and prints its fingerprint.
+    #[track_caller]
+    pub fn test_command(self, arguments: &str, status: u8, text: &str) {
+        S::start(self.definition, Entry::TestCommand { arguments, status, text });
+    }
+}

@@ -1,0 +1,157 @@
+//! The data that a simulator needs to test a cluster.
+#![allow(missing_docs, reason = "the methods of `Cluster` describe the fields")]
+
+use std::{ops::RangeInclusive, panic::Location, path::PathBuf, time::Duration};
+
+use env::{BoxFuture, Env};
+use failpoints::{DefectTable, SiteTable};
+use harness::plan::Nanos;
+
+use crate::{Call, Exit, Me, Script, property::Property, registers::Connect};
+
+/// The default of `Cluster::keys`.
+const KEYS: u64 = 8;
+
+/// All that a [`Cluster`](crate::Cluster) has declared.
+pub struct Definition<F> {
+    /// The crate that defines the facts.
+    pub crate_name: &'static str,
+    pub groups: Vec<Group<F>>,
+    pub clients: Vec<Group<F>>,
+    /// The number of clients of [`Cluster::linearizable`], and their constructor.
+    pub registers: Option<(u64, Connect<F>)>,
+    pub keys: u64,
+    pub releases: Vec<&'static str>,
+    pub sites: Vec<SiteTable>,
+    pub defects: Vec<DefectTable>,
+    pub messages: Vec<&'static str>,
+    pub message_kind: Option<Classify>,
+    pub operations: Vec<(&'static str, Operate<F>)>,
+    /// The name of each role, and the fact that confers it.
+    pub roles: Vec<(&'static str, &'static str)>,
+    pub invariants: Vec<Property<F>>,
+    pub goals: Vec<Property<F>>,
+    pub sometimes: Vec<Property<F>>,
+    /// The name of a group, and the fact with which its nodes say that they are ready.
+    pub ready: Vec<(&'static str, &'static str)>,
+    pub out_max: Option<u64>,
+    pub tolerated: Vec<Tolerate>,
+    pub without: Vec<&'static str>,
+    pub recovers_within: Option<Duration>,
+    pub scenarios: Vec<(&'static str, Write)>,
+    pub regressions: Vec<PathBuf>,
+    /// The methods that have been called, of those that allow only one call.
+    pub single_calls: Vec<&'static str>,
+}
+
+pub type Main<F> = Box<dyn Fn(Env<F>, Me) -> BoxFuture<'static, Exit> + Send + Sync>;
+pub type Operate<F> = Box<dyn Fn(Env<F>, Call) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+pub type Classify = Box<dyn Fn(&[u8]) -> &'static str + Send + Sync>;
+pub type Write = Box<dyn Fn(&mut Script) + Send + Sync>;
+
+/// Processes with the same main function.
+pub struct Group<F> {
+    pub name: &'static str,
+    /// The possible numbers of processes. `None` for a single one, whose name has no number.
+    pub counts: Option<RangeInclusive<u64>>,
+    pub main: Main<F>,
+    pub place: &'static Location<'static>,
+}
+
+/// A fault that random plans inject only into a system that claims to survive it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Tolerate {
+    /// Disk calls fail with EIO or ENOSPC. A node may then return the error, and is restarted.
+    DiskErrors,
+    /// Fewer than half of the nodes in a group are lost for good.
+    LostMinority,
+    /// At least half of the nodes in a group are lost for good, and the operation with this name recovers the rest.
+    /// Clients pause for at least five seconds before the loss, so that the survivors have all writes.
+    LostMajority(&'static str),
+}
+
+impl<F> Definition<F> {
+    pub(crate) fn new() -> Self {
+        Self {
+            // Only cargo knows the package, and reports print commands without it.
+            crate_name: std::any::type_name::<F>().split("::").next().unwrap_or_default(),
+            groups: Vec::new(),
+            clients: Vec::new(),
+            registers: None,
+            keys: KEYS,
+            releases: Vec::new(),
+            sites: Vec::new(),
+            defects: Vec::new(),
+            messages: Vec::new(),
+            message_kind: None,
+            operations: Vec::new(),
+            roles: Vec::new(),
+            invariants: Vec::new(),
+            goals: Vec::new(),
+            sometimes: Vec::new(),
+            ready: Vec::new(),
+            out_max: None,
+            tolerated: Vec::new(),
+            without: Vec::new(),
+            recovers_within: None,
+            scenarios: Vec::new(),
+            regressions: Vec::new(),
+            single_calls: Vec::new(),
+        }
+    }
+
+    pub fn recovery_limit(&self) -> Option<Nanos> {
+        self.recovers_within.map(|limit| Nanos(limit.as_nanos() as u64))
+    }
+
+    /// Returns the operation that recovers from a lost majority.
+    pub fn recovery(&self) -> Option<&'static str> {
+        self.tolerated.iter().find_map(|fault| match fault {
+            Tolerate::LostMajority(operation) => Some(*operation),
+            _ => None,
+        })
+    }
+
+    /// Returns the names of the nodes in the largest cluster.
+    pub fn node_names(&self) -> Vec<String> {
+        self.groups.iter().flat_map(|group| group.names(*group.range().end())).collect()
+    }
+
+    pub fn register_clients(&self) -> Vec<String> {
+        let count = self.registers.as_ref().map_or(0, |(count, _)| *count);
+        (1..=count).map(|number| format!("client-{number}")).collect()
+    }
+
+    pub fn client_names(&self) -> Vec<String> {
+        let own = self.clients.iter().flat_map(|group| group.names(*group.range().end()));
+        self.register_clients().into_iter().chain(own).collect()
+    }
+}
+
+impl<F> Group<F> {
+    #[track_caller]
+    pub(crate) fn new<Fut: Future<Output: Into<Exit>> + Send + 'static>(
+        name: &'static str,
+        counts: Option<RangeInclusive<u64>>,
+        main: impl Fn(Env<F>, Me) -> Fut + Send + Sync + 'static,
+    ) -> Self {
+        let main: Main<F> = Box::new(move |env, me| {
+            let main = main(env, me);
+            Box::pin(async move { main.await.into() })
+        });
+        Self { name, counts, main, place: Location::caller() }
+    }
+
+    pub fn range(&self) -> RangeInclusive<u64> {
+        self.counts.clone().unwrap_or(1..=1)
+    }
+
+    /// Returns the names of the first `count` processes.
+    pub fn names(&self, count: u64) -> Vec<String> {
+        match self.counts {
+            Some(_) => (1..=count).map(|number| format!("{}-{number}", self.name)).collect(),
+            None => vec![self.name.to_owned()],
+        }
+    }
+}
