@@ -103,7 +103,8 @@ pub(super) fn watch_messages<F: Facts>(run: &Run<Declared<F>>) -> Arc<[AtomicBoo
     let flags = seen.clone();
     run.recorder.frame_watcher.get_or_init(|| {
         Box::new(move |from, to, frame| {
-            if from.number().max(to.number()) < nodes
+            if from != to
+                && from.number().max(to.number()) < nodes
                 && !flags.iter().all(|flag| flag.load(Relaxed))
                 && let Some(kind) = message_kind::<F>(frame)
                 && let Some(position) = kinds.iter().position(|other| *other == kind)

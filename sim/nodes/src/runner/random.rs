@@ -4,11 +4,13 @@
 //! earlier episode. Each plan enables only some kinds of faults, as in swarm testing. All times have a logarithmic
 //! scale, because the generator does not know the system's timeouts.
 //!
-//! If a system has several nodes, half of its plans are [`short`] instead, and have no unrelated fault.
+//! If a system has several nodes, half of its plans are [`short`] instead, and have no unrelated fault. Every
+//! fifth plan is [`long`], for the timers that a run without faults does not reveal.
 
 mod episodes;
 mod failpoints;
 mod faults;
+mod long;
 mod menu;
 mod recovery;
 mod short;
@@ -65,7 +67,8 @@ pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut men
     if let Some(limit) = menu.recovers_within {
         knobs::set(plan, knobs::RECOVERS_WITHIN, limit);
     }
-    if let Some((steps, lasting)) = short::draw(menu, Turn::of(plan.seed), root.split("short").stream()) {
+    let short = || short::draw(menu, Turn::of(plan.seed), root.split("short").stream());
+    if let Some((steps, lasting)) = long::draw(menu, plan.seed, root.split("long").stream()).or_else(short) {
         add_latencies(plan, &mut root.split("knobs").stream(), Nanos::millis(5));
         plan.steps = start.followed_by(opening.followed_by(steps));
         return Nanos(opening_lasts + lasting.0);

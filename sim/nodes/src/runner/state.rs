@@ -46,6 +46,8 @@ pub struct Runner<S: System> {
     machines: BTreeMap<String, Arc<Machine>>,
     /// Whether a rolling upgrade is under way. The next one waits for its end.
     pub(super) is_upgrading: AtomicBool,
+    /// The node at which a rolling upgrade has stopped.
+    pub(super) stuck_in_upgrade: Mutex<Option<String>>,
     /// The number of steps that pause the clients at the moment.
     pub(super) client_pauses: AtomicUsize,
     /// The longest time for which a fault can still have an effect after its end.
@@ -83,6 +85,7 @@ impl<S: System> Runner<S> {
             times,
             machines,
             is_upgrading: AtomicBool::new(false),
+            stuck_in_upgrade: Mutex::default(),
             client_pauses: AtomicUsize::new(0),
             lingering_ns: AtomicU64::new(0),
             open_expectations: Mutex::default(),

@@ -54,6 +54,11 @@ async fn roll<S: System>(
 ) -> Result<(), String> {
     let runner = hooks.runner();
     let (sim, patience) = (&runner.run.sim, runner.times.patience);
+    // A rollback would hide the node that is stuck, and the check after the faults must see it.
+    let stuck = runner.stuck_in_upgrade.lock().clone();
+    if let Some(name) = stuck.filter(|name| !hooks.is_ready(name) && !runner.machine(name).is_lost()) {
+        return Err(format!("{name} was still not ready after an earlier upgrade"));
+    }
     let mut next_turn_ns = 0_u64;
     for name in names.iter().filter(|name| !runner.machine(name).is_lost()) {
         sim.sleep(Nanos(next_turn_ns.saturating_sub(sim.true_ns())).duration()).await;
@@ -67,6 +72,7 @@ async fn roll<S: System>(
         if !runner.wait_until(patience.duration(), || hooks.is_ready(name) || runner.machine(name).is_lost()).await {
             let why = format!("an upgrade stopped, because `{}` was not ready within {patience}", group_name(name));
             runner.run.recorder.notice(&why);
+            *runner.stuck_in_upgrade.lock() = Some(name.clone());
             return Err(why);
         }
     }

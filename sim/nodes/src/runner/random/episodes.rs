@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     disk::CrashKeep,
-    runner::{Action, Operation, Release},
+    runner::{Action, DiskFault, Operation, Release},
 };
 
 const EPISODES_MAX: u64 = 24;
@@ -92,7 +92,9 @@ impl<'a> Schedule<'a> {
 
     /// Cuts the power of all nodes at the end. Earlier damage to their files shows only when they start again.
     fn add_final_power_loss(&mut self) {
-        if !self.menu.has("power-loss") || self.stream.ratio(2, 3) {
+        let has_disk_errors =
+            |step: &Step<Action>| matches!(step.action, Action::DiskFault { kind, .. } if kind != DiskFault::Stall);
+        if !self.menu.has("power-loss") || (self.stream.ratio(2, 3) && !self.steps.iter().any(has_disk_errors)) {
             return;
         }
         for node in &self.menu.nodes {

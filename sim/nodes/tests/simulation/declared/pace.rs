@@ -140,3 +140,29 @@ fn a_property_may_not_fall_silent() {
     cluster(true).test_command("run restart --seeds 1..3", 0, "3 runs");
     cluster(false).test_command("run restart --seeds 1..3", 1, "beats/silent");
 }
+
+#[test]
+fn a_rollback_does_not_hide_a_node_that_is_stuck() {
+    let cluster = slow_starters(SECOND, false);
+    let cluster = cluster.scenario("back", |plan| _ = plan.on("beat").upgrade("new").upgrade("old"));
+    cluster.test_command("run back --seed 1", 1, "recovers/never-ready");
+}
+
+#[test]
+fn random_plans_let_a_slow_timeout_expire() {
+    let cluster = |is_sound: bool| {
+        let node = move |env: Env<Fact>, _| async move {
+            loop {
+                if env.timeout(45 * SECOND, env.disk.sync_dir("")).await.is_none() && !is_sound {
+                    return Err::<(), _>("the disk is gone");
+                }
+                env.emit(Fact::Beat {});
+                env.sleep(SECOND).await;
+            }
+        };
+        let cluster = Cluster::new().node("server", node);
+        only(cluster.invariant("beats", || (), |(), event| event.fact.and(check!(true))), "hang-disk")
+    };
+    cluster(true).test_command("run --seeds 1..100", 0, "100 runs");
+    cluster(false).test_command("run --seeds 1..100 --fail-fast --jobs 1", 1, "the disk is gone");
+}

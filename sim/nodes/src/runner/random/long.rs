@@ -1,0 +1,84 @@
+//! Plans that last minutes, with a few faults far apart.
+//!
+//! A timeout of half a minute expires only if a fault lasts that long, and its effect shows only if the run goes on. The
+//! other plans end too soon for that. Consecutive long plans take the kinds of faults in turn, so that a default test
+//! has each kind several times.
+
+use harness::{
+    Stream,
+    plan::{Nanos, Node, Step, When},
+};
+
+use super::{
+    Menu,
+    faults::{self, Episode},
+    one_of,
+    short::ARGUMENTS,
+    time,
+};
+use crate::{
+    disk::CrashKeep,
+    runner::{Action, Operation, Release},
+};
+
+/// One in this many seeds has a long plan.
+const SEEDS: u64 = 5;
+
+const ROUNDS: u64 = 3;
+const FAULTS_PER_ROUND: u64 = 2;
+
+/// The range of a round's length. Its faults end within the first half.
+const ROUND: (Nanos, Nanos) = (Nanos::secs(30), Nanos::secs(150));
+
+/// Returns the steps of a seed's plan, and how long they take. Returns `None` if the seed has no long plan.
+pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<Step<Action>>, Nanos)> {
+    let kinds: Vec<_> = faults::available(menu).collect();
+    if !seed.is_multiple_of(SEEDS) || kinds.is_empty() || !menu.has("note") {
+        return None;
+    }
+    let length = time(&mut stream, ROUND.0, ROUND.1);
+    // The system first runs without faults for a while.
+    let lead = time(&mut stream, Nanos(length.0 / 8), length);
+    let mut steps = Vec::new();
+    let mut at = |time_ns: u64, action| steps.push(Step { when: When::At(Nanos(time_ns)), action });
+    let mut episodes = Vec::new();
+    let first_turn = (seed / SEEDS) % kinds.len() as u64 * ROUNDS * FAULTS_PER_ROUND;
+    for round in 0..ROUNDS {
+        let begin_ns = round * length.0 + lead.0;
+        if let Some((old, new)) = menu.upgrade.filter(|_| menu.has("upgrade")) {
+            let release = Release::new(if round == 1 { old } else { new });
+            if round == 0 || menu.has_rollbacks {
+                at(begin_ns, Action::Upgrade { release, every: Some(Nanos::millis(100)), nodes: None });
+            }
+        }
+        if let Some(operation) = stream.pick(&menu.operations).filter(|_| menu.has("admin")) {
+            let (operation, node) = (Operation::new(*operation), Node::new(one_of(&mut stream, &menu.nodes)));
+            let delay = time(&mut stream, Nanos::millis(1), Nanos(length.0 / 2));
+            at(begin_ns + delay.0, Action::Admin { operation, node, argument: stream.below(ARGUMENTS) });
+        }
+        for turn in round * FAULTS_PER_ROUND..(round + 1) * FAULTS_PER_ROUND {
+            let kind = kinds[((first_turn + turn) % kinds.len() as u64) as usize];
+            let least = if stream.ratio(1, 4) { Nanos::millis(10) } else { Nanos(length.0 / 5) };
+            let lasting = time(&mut stream, least, Nanos(length.0 / 2));
+            let delay = time(&mut stream, Nanos::millis(1), Nanos(length.0 / 8));
+            let victim = &one_of(&mut stream, &menu.nodes);
+            let episode = (kind.draw)(&mut Episode { menu, victim, lasting, stream: &mut stream });
+            episodes.push((Nanos(begin_ns + delay.0), episode));
+        }
+    }
+
+    let end = Nanos(ROUNDS * length.0 + lead.0);
+    at(end.0, Action::Note {});
+    if menu.has("power-loss") && stream.ratio(1, 2) {
+        for node in &menu.nodes {
+            at(end.0, Action::PowerLoss { node: Node::new(node), keep: CrashKeep::Seeded, down: Nanos::ZERO });
+        }
+    }
+    for (begin, episode) in episodes {
+        let step = steps.len() as u64 + 1;
+        for (position, (wait, action)) in episode.into_iter().enumerate() {
+            steps.push(Step { when: if position == 0 { When::At(begin) } else { When::After { step, wait } }, action });
+        }
+    }
+    Some((steps, end))
+}
