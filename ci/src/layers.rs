@@ -49,7 +49,7 @@ pub const CRATES: &[Crate] = &[
     Crate {
         folder: "sim/nodes",
         name: "sim",
-        may_use: &["disks", "env", "failpoints", "harness", "histories"],
+        may_use: &["cluster", "disks", "env", "failpoints", "harness", "histories"],
         never: &[],
     },
     Crate {
@@ -60,6 +60,13 @@ pub const CRATES: &[Crate] = &[
     },
     Crate { folder: "sim/compose", name: "compose", may_use: &["seeds", "text-files"], never: NO_HARNESS },
     Crate { folder: "sim/images", name: "images", may_use: &[], never: NO_HARNESS },
+    Crate { folder: "sim/cluster", name: "cluster", may_use: &["env", "failpoints", "harness"], never: STORE },
+    Crate {
+        folder: "sim/reenact",
+        name: "reenact",
+        may_use: &["cluster", "env", "failpoints", "harness", "sim"],
+        never: &["node"],
+    },
     Crate { folder: "sim/functions", name: "functions", may_use: &["events"], never: NO_HARNESS },
     Crate { folder: "sim/shim", name: "shim", may_use: &[], never: NO_HARNESS },
     Crate {
@@ -101,7 +108,7 @@ pub const CRATES: &[Crate] = &[
         may_use: &["env", "failpoints", "harness", "installed", "node", "sim"],
         never: &[],
     },
-    Crate { folder: "scenarios/raft-kv", name: "raft-kv", may_use: &["env", "failpoints", "sim"], never: &["node"] },
+    Crate { folder: "scenarios/raft-kv", name: "raft-kv", may_use: &["reenact"], never: &["node"] },
     Crate { folder: "scenarios/cli", name: "cli", may_use: &["harness", "installed", "scenarios"], never: &[] },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },
 ];

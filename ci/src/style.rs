@@ -24,6 +24,7 @@ const GLOBAL_STATE: &[&str] = &[
     "sim/nodes/src/cluster/unserved.rs",
     "sim/nodes/src/allocator.rs",
     "sim/nodes/src/fork.rs",
+    "sim/reenact/src/any_fact.rs",
     "failpoints/src/watch.rs",
     "scenarios/store/src/forks.rs",
     "sim/installed/src/run/once.rs",

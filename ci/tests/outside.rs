@@ -13,14 +13,13 @@ use std::{
 };
 
 /// The folders of the crates that other systems depend on.
-const CRATES: [(&str, &str); 4] =
-    [("env", "sim/env"), ("failpoints", "failpoints"), ("sim", "sim/nodes"), ("storage", "sim/storage")];
+const CRATES: [(&str, &str); 2] = [("reenact", "sim/reenact"), ("reenact-storage", "sim/storage")];
 
 /// The address of this repository in the guide.
 const ADDRESS: &str = "git = \"URL\"";
 
 /// The arguments that make the binary of the test `simulate` serve as the command line.
-const AS_COMMAND_LINE: &str = "--exact --nocapture -q -- simulate reenact";
+const AS_COMMAND_LINE: &str = "--exact --nocapture -q --test-threads=1 -- simulate reenact";
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in a folder").to_owned()
@@ -64,8 +63,8 @@ impl Outside {
     fn write(&self, path: &str, text: &str) {
         let mut text = text.to_owned();
         for (name, folder) in CRATES {
-            let local = format!("reenact-{name} = {{ path = {:?}", repository().join(folder));
-            text = text.replace(&format!("reenact-{name} = {{ {ADDRESS}"), &local);
+            let local = format!("{name} = {{ path = {:?}", repository().join(folder));
+            text = text.replace(&format!("{name} = {{ {ADDRESS}"), &local);
         }
         let path = self.0.path().join(path);
         fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("the folder is writable");
@@ -119,30 +118,29 @@ fn cargo_builds_the_server_of_the_guide() {
 fn the_tokio_service_of_the_guide_prints_what_the_guide_shows() {
     let outside = Outside::new(Build::Cargo);
     outside.write("Cargo.lock", include_str!("../../Cargo.lock"));
-    tokio_service(&outside, "CARGO_PROFILE_SIM_OPT_LEVEL=0");
+    tokio_service(&outside);
 }
 
 #[test]
 #[ignore = "night: it compiles the newest dependencies"]
 fn cargo_builds_the_tokio_service_of_the_guide() {
     let outside = Outside::new(Build::Cargo);
-    tokio_service(&outside, "");
+    tokio_service(&outside);
     outside.shell("cargo check", 0);
 }
 
-/// `settings` are variables for cargo.
-fn tokio_service(outside: &Outside, settings: &str) {
+fn tokio_service(outside: &Outside) {
     let first = guide();
     let page = fs::read_to_string(repository().join("docs/tokio.md")).expect("the repository has this page");
     let aliases = files(&first).filter(|(path, _)| path.starts_with(".cargo"));
     aliases.chain(files(&page)).for_each(|(path, text)| outside.write(path, text));
     let command = "cargo reenact run --seeds 1..50";
-    assert_shows(&page, command, &outside.shell(&format!("{settings} {command}"), 0));
-    outside.shell(&format!("{settings} cargo reenact determinism --seeds 1..20"), 0);
+    assert_shows(&page, command, &outside.shell(command, 0));
+    outside.shell("cargo reenact determinism --seeds 1..20", 0);
 
     let (_, program) = files(&page).find(|(path, _)| *path == "src/lib.rs").expect("the page has a server");
     outside.write("src/lib.rs", &program.replace("        disk.sync_dir(\"\").await?;\n", ""));
-    assert!(outside.shell(&format!("{settings} cargo sim"), 101).contains("linearizable/no-order"));
+    assert!(outside.shell("cargo sim", 101).contains("linearizable/no-order"));
 }
 
 #[test]

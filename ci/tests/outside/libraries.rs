@@ -13,15 +13,15 @@ pub fn compile(directory: &Path, arguments: &[&str]) {
     let mut rustc = Command::new("rustc");
     rustc.args(["--edition=2024", "--cfg=madsim"]).args(arguments).current_dir(directory);
     rustc.arg("-L").arg(std::env::current_exe().expect("the test has a file").with_file_name(""));
-    let of_simulations = manifest.get("target").map(|target| &target["cfg(madsim)"]["dev-dependencies"]);
-    let is_named = |name: &str| {
-        of_simulations.iter().chain([&&manifest["dependencies"]]).any(|it| it.get(format!("reenact-{name}")).is_some())
-    };
-    for (name, file) in built().into_iter().filter(|(name, _)| is_named(name)) {
+    for (name, file) in built().into_iter().filter(|(name, _)| is_named(&manifest, name)) {
         rustc.arg(format!("--extern={name}={file}"));
     }
     let output = rustc.output().expect("rustc starts");
     assert!(output.status.success(), "{rustc:?} fails:\n{}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn is_named(manifest: &toml::Table, library: &str) -> bool {
+    [library.to_owned(), format!("reenact-{library}")].iter().any(|name| manifest["dependencies"].get(name).is_some())
 }
 
 /// Builds the libraries with the features of `cargo reenact`. Returns the name and the file of each one for users.
@@ -29,14 +29,25 @@ fn built() -> Vec<(String, String)> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["build", "--profile=sim", "--no-default-features", "--lib", "--message-format=json"]);
     let output = cargo
-        .args(["-p", "reenact-cli", "-p", "reenact-scenarios", "-p", "reenact-storage"])
+        .args([
+            "-p",
+            "reenact-cli",
+            "-p",
+            "reenact-scenarios",
+            "-p",
+            "reenact-storage",
+            "-p",
+            "reenact",
+            "--features=reenact/test",
+        ])
         .current_dir(repository())
         .output();
     let output = output.expect("cargo starts");
     assert!(output.status.success(), "{cargo:?} fails:\n{}", String::from_utf8_lossy(&output.stderr));
     let library = |line: &str| {
         let message: Value = serde_json::from_str(line).ok()?;
-        let name = message["target"]["name"].as_str().filter(|name| CRATES.iter().any(|(own, _)| own == name))?;
+        let name =
+            message["target"]["name"].as_str().filter(|name| CRATES.iter().any(|(own, _)| own.ends_with(name)))?;
         Some((name.to_owned(), message["filenames"][0].as_str()?.to_owned()))
     };
     String::from_utf8_lossy(&output.stdout).lines().filter_map(library).collect()

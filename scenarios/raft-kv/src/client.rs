@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use env::Delivery;
+use reenact::Delivery;
 
 use crate::{
     Env, Release,

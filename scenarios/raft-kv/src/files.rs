@@ -2,7 +2,7 @@
 
 use std::io;
 
-use env::{Bytes, Open, read_exact_at};
+use reenact::{Bytes, Open, read_exact_at};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::Env;

@@ -122,7 +122,7 @@ impl Group {
 
     /// Replaces the applied entries with a snapshot.
     pub async fn compact(&mut self, format: Format) -> io::Result<()> {
-        if failpoints::point!(self.env.points, site::BEFORE_COMPACT).await.is_none() {
+        if reenact::failpoints::point!(self.env.points, site::BEFORE_COMPACT).await.is_none() {
             self.save_snapshot(format).await?;
             self.env.emit(Fact::Compacted { group: self.state.group(), index: self.state.index });
         }

@@ -33,9 +33,9 @@ pub use crate::{
 };
 
 /// The clock, disk and network of a node or a client.
-pub type Env = env::Env<Fact>;
+pub type Env = reenact::Env<Fact>;
 
-env::facts! {
+reenact::facts! {
     /// A replica won an election.
     Elected "elected" { group, term },
     /// A replica's state reached a log position, through an entry or a snapshot.
@@ -56,7 +56,7 @@ env::facts! {
     Recovered "recovered" { voters },
 }
 
-failpoints::sites! {
+reenact::failpoints::sites! {
     /// The failpoints of a node.
     pub mod site in "store" {
         /// Before a replica compacts its log; `return` skips the compaction.
@@ -68,7 +68,7 @@ failpoints::sites! {
     }
 }
 
-failpoints::defects! {
+reenact::failpoints::defects! {
     /// Bugs that `--defect NAME` switches on. Production builds do not contain them.
     pub mod defect {
         /// A node cannot start after a rollback.

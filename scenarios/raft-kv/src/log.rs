@@ -2,8 +2,8 @@
 
 use std::{io, sync::Arc};
 
-use env::{File, Open};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError, prelude::*};
+use reenact::{File, Open};
 use serde::{Deserialize, Serialize};
 
 use crate::{Env, files, state::State};

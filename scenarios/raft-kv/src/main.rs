@@ -30,12 +30,12 @@ async fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
         if !(1..=addresses.len() as u64).contains(&id) {
             return Err(format!("there is no node {id}; use an ID from 1 to {}", addresses.len()).into());
         }
-        let env = env::real::env(Path::new(directory), None)?;
+        let env = reenact::real::env(Path::new(directory), None)?;
         return Ok(raft_kv::run(env, Config { id, addresses, release: Release::V1_1 }).await?);
     }
 
     // A client uses no files, so any directory will do.
-    let mut client = Client::new(env::real::env(Path::new("."), None)?, addresses);
+    let mut client = Client::new(reenact::real::env(Path::new("."), None)?, addresses);
     match (command.as_str(), rest) {
         ("read", [key]) => match client.read(key.parse()?).await? {
             Some(value) => println!("{value}"),

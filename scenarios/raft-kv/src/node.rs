@@ -137,7 +137,9 @@ impl Node {
     /// Returns the format for new snapshots. Until the upgrade is finalized, the old release must be able to read them.
     fn format(&self) -> Format {
         let is_upgraded = self.config.release == Release::V1_1;
-        if self.settings.is_finalized || failpoints::defect!(self.env.points, defect::EARLY_FORMAT, is_upgraded) {
+        if self.settings.is_finalized
+            || reenact::failpoints::defect!(self.env.points, defect::EARLY_FORMAT, is_upgraded)
+        {
             Format::Relative
         } else {
             Format::Plain
@@ -215,7 +217,7 @@ impl Node {
 
     /// Deletes the snapshot files that no log starts from and no transfer needs.
     async fn collect_snapshots(&self) -> io::Result<()> {
-        if failpoints::point!(self.env.points, site::BEFORE_COLLECT).await.is_some() {
+        if reenact::failpoints::point!(self.env.points, site::BEFORE_COLLECT).await.is_some() {
             return Ok(());
         }
         let current: Vec<_> = self.groups.iter().map(|(id, it)| snapshot::path(*id, it.snapshot_index())).collect();
@@ -223,7 +225,7 @@ impl Node {
             if !name.ends_with(snapshot::SUFFIX) || current.contains(&name) {
                 continue;
             }
-            if !self.sending.contains(&name) || failpoints::defect!(self.env.points, defect::EAGER_COLLECTOR) {
+            if !self.sending.contains(&name) || reenact::failpoints::defect!(self.env.points, defect::EAGER_COLLECTOR) {
                 self.env.disk.remove(&name).await?;
                 self.env.emit(Fact::SnapshotCollected {});
             }

@@ -57,7 +57,7 @@ impl State {
                 Reply::Done
             }
             Command::Split { key, end, epoch } => {
-                if epoch != self.epoch && !failpoints::defect!(env.points, defect::STALE_SPLIT) {
+                if epoch != self.epoch && !reenact::failpoints::defect!(env.points, defect::STALE_SPLIT) {
                     return Reply::Retry;
                 }
                 self.children.push(Self::new(key..end, self.data.split_off(&key)));

@@ -2,9 +2,9 @@
 
 use std::{io, time::Duration};
 
-use env::{Connection, Delivery, Listener};
 use protobuf::Message as _;
 use raft::{SnapshotStatus, prelude::Message};
+use reenact::{Connection, Delivery, Listener};
 use tokio::sync::{
     mpsc::{self, UnboundedSender},
     oneshot,
@@ -84,7 +84,7 @@ pub fn connect(env: &Env, address: String) -> Outbox {
 /// Adds the contents of a snapshot file to raft's message, and sends it. Returns the report for the event loop.
 pub async fn send_snapshot(env: &Env, outbox: &Outbox, group: u64, mut message: Message, path: String) -> Input {
     let mut status = SnapshotStatus::Failure;
-    if failpoints::point!(env.points, site::BEFORE_SEND_SNAPSHOT).await.is_none() {
+    if reenact::failpoints::point!(env.points, site::BEFORE_SEND_SNAPSHOT).await.is_none() {
         message.mut_snapshot().data = match files::read(env, &path).await {
             Ok(contents) => contents,
             Err(error) => return Input::Failed(error),

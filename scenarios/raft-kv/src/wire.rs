@@ -2,9 +2,9 @@
 
 use std::io;
 
-use env::Bytes;
 use protobuf::Message as _;
 use raft::prelude::{Message, MessageType};
+use reenact::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::Release;

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use raft_kv::{Client, Config, Fact, Release};
-use sim::cluster::{Checked, Cluster, Event, Script, Tolerate, check};
+use reenact::{Checked, Cluster, Event, Script, Tolerate, check};
 
 const KEYS: u64 = 8;
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ pub mod action;
 mod builder;
 pub mod definition;
 pub mod knobs;
+mod map_facts;
 mod process;
 pub mod property;
 pub mod registers;

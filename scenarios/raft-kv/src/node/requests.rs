@@ -67,7 +67,7 @@ impl Node {
             return Ok(Reply::Refused);
         }
         self.settings.voters = voters;
-        if !failpoints::defect!(self.env.points, defect::UNSAVED_VOTERS) {
+        if !reenact::failpoints::defect!(self.env.points, defect::UNSAVED_VOTERS) {
             self.save_settings().await?;
         }
         self.open_groups().await?;
