@@ -47,11 +47,11 @@ harness::actions! {
     /// All nodes lose power at once, and start again.
     Restore "restore", r#"{ at = "3s", do = "restore" }"# {}
 
-    /// Nodes shut down and start again as another release. If they take turns, steps `after` this one wait for the last.
+    /// Nodes shut down and start again as another release. If they take turns, its followers wait for the last.
     Upgrade "upgrade", r#"{ at = "2s", do = "upgrade", release = "1.1", every = "500ms" }"# {
         /// The new release. It may be an earlier one.
         release "release": Release,
-        /// The least time between two nodes. Each also waits until the one before is ready. Without it, all change at once.
+        /// The least time between two nodes, which each wait for the one before. Without it, all change at once.
         every "every": Option<Nanos> = None,
         /// How many nodes change, in the order of their numbers. Without it, all do.
         nodes "nodes": Option<u64> = None,

@@ -388,7 +388,8 @@ pub extern "C" fn exit(status: c_int) -> ! {
     unsafe { mem::transmute::<*mut c_void, extern "C" fn(c_int) -> !>(NEXT.get(c"exit"))(status) }
 }
 
-/// The calls that libraries make through `syscall`, because libc had no function for them until recently, or still has none.
+/// The calls that libraries make through `syscall`, because libc had no function for them until recently, or still has
+/// none.
 const REFUSED_SYSTEM_CALLS: [(c_long, &str, &str); 8] = [
     (libc::SYS_openat, "openat", FILES),
     (libc::SYS_openat2, "openat2", FILES),

@@ -49,35 +49,7 @@
 //! `examples/service.rs` runs a small service for real and in the simulator. `examples/register.rs`
 //! finds a bug.
 //!
-//! # Setup
-//!
-//! A crate outside this repository needs two files. This is its Cargo.toml, with a clone of this
-//! repository beside it:
-//!
-//! ```toml
-//! [package]
-//! name = "my-service"
-//! version = "0.1.0"
-//! edition = "2024"
-//!
-//! [dependencies]
-//! # The service uses only this crate.
-//! env = { path = "../reenact/sim/env" }
-//!
-//! [dev-dependencies]
-//! sim = { path = "../reenact/sim" }
-//! ```
-//!
-//! This is its .cargo/config.toml, because a compiler flag switches madsim on:
-//!
-//! ```toml
-//! [build]
-//! rustflags = ["--cfg", "madsim"]
-//! rustdocflags = ["--cfg", "madsim"]
-//! ```
-//!
-//! The variable RUSTFLAGS replaces these flags, so it must not be set. The build stops with an
-//! explanation if the flag is missing.
+//! Users reach this crate through `reenact`. It needs `--cfg madsim`, which the aliases in `docs/your-system.md` set.
 //!
 //! # Calls to the host
 //!

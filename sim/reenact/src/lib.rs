@@ -62,7 +62,8 @@ pub use sim;
 #[cfg(feature = "test")]
 pub type Cluster<F> = cluster::Cluster<F, simulator::Selected>;
 
-/// Defines the enum `Fact`: the events that a process reports with [`Env::emit`]. See [`env::facts!`] for its two forms.
+/// Defines the enum `Fact`: the events that a process reports with [`Env::emit`]. See [`env::facts!`] for its two
+/// forms.
 #[macro_export]
 macro_rules! facts {
     ($($rows:tt)*) => {

@@ -1,8 +1,8 @@
 //! The real network: length-delimited frames over TCP.
 //!
-//! `send` passes a frame to the kernel at once, so that the process may exit right after it. Frames that do not fit wait
-//! in a queue, which a task writes out. TCP loses nothing while a connection is open, so a lossy connection differs in
-//! only one way: it drops frames when its queue is full.
+//! `send` passes a frame to the kernel at once, so that the process may exit right after it. Frames that do not fit
+//! wait in a queue, which a task writes out. TCP loses nothing while a connection is open, so a lossy connection
+//! differs in only one way: it drops frames when its queue is full.
 //!
 //! If a connection is closed with unread data, the kernel resets it, and the other side can lose the last frames. So a
 //! task reads and discards whatever arrives after the receiver is dropped.

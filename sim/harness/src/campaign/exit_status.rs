@@ -107,8 +107,8 @@ impl<'a> Assessor<'a> {
         Self { gaps, ..self }
     }
 
-    /// Says whether the runs are random plans for a system file or a `Cluster`, without a focus. A saved plan need not reach
-    /// everything that the file names.
+    /// Says whether the runs are random plans for a system file or a `Cluster`, without a focus. A saved plan need not
+    /// reach everything that the file names.
     pub fn with_search(self, is_search: bool) -> Self {
         Self { is_search, ..self }
     }

@@ -1,5 +1,5 @@
-//! The components of a run. Each one owns its state, and borrows [`RunState`](super::state::RunState), the state that all of
-//! them share.
+//! The components of a run. Each one owns its state, and borrows [`RunState`](super::state::RunState), the state that
+//! all of them share.
 //!
 //! A part never advances simulated time. The loop in `run/world` does that, and calls the parts when something happens.
 //!

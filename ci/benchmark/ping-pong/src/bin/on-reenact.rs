@@ -2,11 +2,10 @@
 
 use std::{io, process::ExitCode, time::Duration};
 
-use env::{Bytes, Connection, Delivery, Env};
 use ping_pong::{CLIENTS, Link, Message, SERVERS, WORK};
-use sim::cluster::{Cluster, Me, check};
+use reenact::{Bytes, Cluster, Connection, Delivery, Env, Me, check};
 
-env::facts! {
+reenact::facts! {
     /// A client got the reply to a request.
     Answered "answered" { client, number },
     /// All clients got all their replies.

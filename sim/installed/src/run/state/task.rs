@@ -1,7 +1,8 @@
 //! The work that a run schedules for later.
 //!
-//! Most tasks are due at a simulated time, and wait in the agenda of [`RunState`](super::RunState). A step that waits for an
-//! event is due as soon as the recorder sees that event, and is queued in [`DueSteps`]. `run/world` carries out both.
+//! Most tasks are due at a simulated time, and wait in the agenda of [`RunState`](super::RunState). A step that waits
+//! for an event is due as soon as the recorder sees that event, and is queued in [`DueSteps`]. `run/world` carries out
+//! both.
 
 use std::{
     collections::VecDeque,

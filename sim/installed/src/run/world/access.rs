@@ -1,8 +1,8 @@
 //! Accessors for the private fields of [`World`].
 //!
-//! The script and the workloads can read the run's state and the parts, but change them only through `actions`, `phases` and
-//! `records`. The exceptions are the cluster, the obligation tracker (which records what the run exercised), and the
-//! operator (the queue of plan steps that the script executes).
+//! The script and the workloads can read the run's state and the parts, but change them only through `actions`,
+//! `phases` and `records`. The exceptions are the cluster, the obligation tracker (which records what the run
+//! exercised), and the operator (the queue of plan steps that the script executes).
 
 use harness::{
     Plan,

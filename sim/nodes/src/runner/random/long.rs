@@ -1,8 +1,8 @@
 //! Plans that last minutes, with a few faults far apart.
 //!
-//! A timeout of half a minute expires only if a fault lasts that long, and its effect shows only if the run goes on. The
-//! other plans end too soon for that. Consecutive long plans take the kinds of faults in turn, so that a default test
-//! has each kind several times.
+//! A timeout of half a minute expires only if a fault lasts that long, and its effect shows only if the run goes on.
+//! The other plans end too soon for that. Consecutive long plans take the kinds of faults in turn, so that a default
+//! test has each kind several times.
 
 use harness::{
     Stream,
