@@ -8,7 +8,9 @@ use harness::{
 use super::{
     Menu, Target,
     faults::{self, Episode, Steps},
-    log_uniform, one_of, rounded,
+    log_uniform,
+    long::LONG_DELAY,
+    one_of, rounded,
     short::ARGUMENTS,
     time,
 };
@@ -83,18 +85,41 @@ impl<'a> Schedule<'a> {
             if steps.is_empty() {
                 return;
             }
+            let injects_error = steps.iter().any(|(_, action)| is_disk_error(action));
             self.add(when.clone(), victim.clone(), lasting, steps);
+            if injects_error {
+                self.add_power_loss_after_error(first);
+            }
             if let When::On(on) = &mut when {
                 (on.after, on.nth) = (Some(first), 1);
             }
         }
     }
 
+    /// A node that goes on after a failed call may report more than is durable. Later writes can hide that, so the
+    /// power fails at one of the next facts.
+    fn add_power_loss_after_error(&mut self, error: u64) {
+        if let Some(target) = self.menu.draw_seen_fact(&mut self.stream)
+            && self.menu.has("power-loss")
+            && self.stream.ratio(2, 3)
+        {
+            let on = On { within: self.menu.paced(Nanos::secs(5)), nth: self.stream.range(1..=2), ..target.on.clone() };
+            let (node, keep, down) = (Node::new("same"), CrashKeep::Seeded, Nanos::ZERO);
+            let (step, wait) = (self.push(When::On(on.after(error)), Action::Note {}), self.delay_after_event(false));
+            self.push(When::After { step, wait }, Action::PowerLoss { node, keep, down });
+        }
+    }
+
+    /// An event may begin a short critical section, or a transfer of seconds.
+    fn delay_after_event(&mut self, is_long: bool) -> Nanos {
+        let (least, most) = if is_long { LONG_DELAY } else { (Nanos::micros(20), LONG_DELAY.0) };
+        time(&mut self.stream, least, most)
+    }
+
     /// Cuts the power of all nodes at the end. Earlier damage to their files shows only when they start again.
     fn add_final_power_loss(&mut self) {
-        let has_disk_errors =
-            |step: &Step<Action>| matches!(step.action, Action::DiskFault { kind, .. } if kind != DiskFault::Stall);
-        if !self.menu.has("power-loss") || (self.stream.ratio(2, 3) && !self.steps.iter().any(has_disk_errors)) {
+        let has_disk_errors = self.steps.iter().any(|step| is_disk_error(&step.action));
+        if !self.menu.has("power-loss") || (self.stream.ratio(2, 3) && !has_disk_errors) {
             return;
         }
         for node in &self.menu.nodes {
@@ -199,7 +224,8 @@ impl<'a> Schedule<'a> {
         }
         if has_roles && self.stream.ratio(2, 5) {
             let step = self.push(When::On(on), Action::Note {});
-            return (When::After { step, wait: time(&mut self.stream, Nanos::micros(20), Nanos::millis(50)) }, victim);
+            let is_long = self.stream.ratio(1, 3);
+            return (When::After { step, wait: self.delay_after_event(is_long) }, victim);
         }
         (When::On(on), victim)
     }
@@ -265,6 +291,10 @@ impl<'a> Schedule<'a> {
             self.add(When::At(at), victim, lasting, steps);
         }
     }
+}
+
+fn is_disk_error(action: &Action) -> bool {
+    matches!(action, Action::DiskFault { kind, .. } if *kind != DiskFault::Stall)
 }
 
 /// Prefers the events of the recording run. The others need faults first, or never occur.

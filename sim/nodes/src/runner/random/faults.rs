@@ -40,8 +40,8 @@ const fn kind(kind: &'static str, plans: u64, weight: u64, draw: fn(&mut Episode
 
 const KINDS: &[Kind] = &[
     kind("power-loss", 6, 6, power_loss),
-    kind("restart", 3, 2, |it| one(Action::Restart { node: it.node(), release: None })),
-    kind("stop", 2, 1, stop),
+    kind("restart", 5, 4, |it| one(Action::Restart { node: it.node(), release: None })),
+    kind("stop", 3, 2, stop),
     kind("pause", 4, 2, |it| one(Action::Pause { node: it.node(), lasting: Some(it.lasting) })),
     kind("isolate", 4, 3, |it| one(Action::Isolate { node: it.node(), lasting: Some(it.lasting) })),
     kind("partition", 5, 5, partition),

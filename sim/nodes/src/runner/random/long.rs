@@ -6,7 +6,7 @@
 
 use harness::{
     Stream,
-    plan::{Nanos, Node, Step, When},
+    plan::{Nanos, Node, On, Step, When},
 };
 
 use super::{
@@ -27,8 +27,11 @@ const SEEDS: u64 = 5;
 const ROUNDS: u64 = 3;
 const FAULTS_PER_ROUND: u64 = 2;
 
-/// The range of a round's length. Its faults end within the first half.
+/// The range of a round's length. A fault lasts half of it at most.
 const ROUND: (Nanos, Nanos) = (Nanos::secs(30), Nanos::secs(150));
+
+/// The range of the time from a fact to a fault that should hit the work which the fact begins.
+pub(super) const LONG_DELAY: (Nanos, Nanos) = (Nanos::millis(50), Nanos::secs(3));
 
 /// Returns the steps of a seed's plan, and how long they take. Returns `None` if the seed has no long plan.
 pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<Step<Action>>, Nanos)> {
@@ -61,9 +64,11 @@ pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<St
             let least = if stream.ratio(1, 4) { Nanos::millis(10) } else { Nanos(length.0 / 5) };
             let lasting = time(&mut stream, least, Nanos(length.0 / 2));
             let delay = time(&mut stream, Nanos::millis(1), Nanos(length.0 / 8));
-            let victim = &one_of(&mut stream, &menu.nodes);
+            let aim = menu.draw_seen_fact(&mut stream).filter(|_| stream.ratio(1, 2));
+            let aim = aim.map(|target| On { within: Nanos(length.0 / 2), ..target.on.clone() });
+            let victim = &if aim.is_some() { "reporter".to_owned() } else { one_of(&mut stream, &menu.nodes) };
             let episode = (kind.draw)(&mut Episode { menu, victim, lasting, stream: &mut stream });
-            episodes.push((Nanos(begin_ns + delay.0), episode));
+            episodes.push((Nanos(begin_ns + delay.0), aim, episode));
         }
     }
 
@@ -74,10 +79,16 @@ pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<St
             at(end.0, Action::PowerLoss { node: Node::new(node), keep: CrashKeep::Seeded, down: Nanos::ZERO });
         }
     }
-    for (begin, episode) in episodes {
+    for (begin, aim, episode) in episodes {
+        let mut start = When::At(begin);
+        if let Some(on) = aim {
+            let first = steps.len() as u64 + 1;
+            steps.extend([start, When::On(on.after(first))].map(|when| Step { when, action: Action::Note {} }));
+            start = When::After { step: first + 1, wait: time(&mut stream, LONG_DELAY.0, LONG_DELAY.1) };
+        }
         let step = steps.len() as u64 + 1;
         for (position, (wait, action)) in episode.into_iter().enumerate() {
-            steps.push(Step { when: if position == 0 { When::At(begin) } else { When::After { step, wait } }, action });
+            steps.push(Step { when: if position == 0 { start.clone() } else { When::After { step, wait } }, action });
         }
     }
     Some((steps, end))

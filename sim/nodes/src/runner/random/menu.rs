@@ -1,7 +1,7 @@
 //! Everything that the random plans of one system can draw from.
 
 use harness::{
-    System,
+    Stream, System,
     aiming::Recording,
     plan::{Action as _, Nanos, vocabulary},
     run::{LeftOut, Target as Coverage},
@@ -84,6 +84,12 @@ impl Menu {
     /// Multiplies a time by the pace.
     pub(super) fn paced(&self, time: Nanos) -> Nanos {
         Nanos(time.0 * self.pace)
+    }
+
+    /// Returns a fact that a node has reported in the recording run.
+    pub(super) fn draw_seen_fact(&self, stream: &mut Stream) -> Option<&Target> {
+        let is_seen = |it: &&Target| it.component != "disk" && it.sightings.iter().any(|seen| seen.is_node);
+        stream.pick(&self.targets.iter().filter(is_seen).collect::<Vec<_>>()).copied()
     }
 
     pub(super) fn has(&self, kind: &str) -> bool {
