@@ -97,16 +97,20 @@ impl<'a> Schedule<'a> {
     }
 
     /// A node that goes on after a failed call may report more than is durable. Later writes can hide that, so the
-    /// power fails at one of the next facts.
+    /// power fails at its next fact.
     fn add_power_loss_after_error(&mut self, error: u64) {
-        if let Some(target) = self.menu.draw_seen_fact(&mut self.stream)
+        if let Some(target) = self.menu.draw_recurring_fact(&mut self.stream)
             && self.menu.has("power-loss")
             && self.stream.ratio(2, 3)
         {
-            let on = On { within: self.menu.paced(Nanos::secs(5)), nth: self.stream.range(1..=2), ..target.on.clone() };
+            let on = On { within: self.menu.paced(Nanos::secs(5)), ..target.on.clone() };
             let (node, keep, down) = (Node::new("same"), CrashKeep::Seeded, Nanos::ZERO);
-            let (step, wait) = (self.push(When::On(on.after(error)), Action::Note {}), self.delay_after_event(false));
-            self.push(When::After { step, wait }, Action::PowerLoss { node, keep, down });
+            let mut when = When::On(on.after(error));
+            // The node may reply before it reports the fact, or after.
+            if self.stream.ratio(1, 2) {
+                when = When::After { step: self.push(when, Action::Note {}), wait: self.delay_after_event(false) };
+            }
+            self.push(when, Action::PowerLoss { node, keep, down });
         }
     }
 

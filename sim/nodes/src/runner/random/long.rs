@@ -64,7 +64,7 @@ pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<St
             let least = if stream.ratio(1, 4) { Nanos::millis(10) } else { Nanos(length.0 / 5) };
             let lasting = time(&mut stream, least, Nanos(length.0 / 2));
             let delay = time(&mut stream, Nanos::millis(1), Nanos(length.0 / 8));
-            let aim = menu.draw_seen_fact(&mut stream).filter(|_| stream.ratio(1, 2));
+            let aim = menu.draw_recurring_fact(&mut stream).filter(|_| stream.ratio(1, 2));
             let aim = aim.map(|target| On { within: Nanos(length.0 / 2), ..target.on.clone() });
             let victim = &if aim.is_some() { "reporter".to_owned() } else { one_of(&mut stream, &menu.nodes) };
             let episode = (kind.draw)(&mut Episode { menu, victim, lasting, stream: &mut stream });

@@ -86,10 +86,11 @@ impl Menu {
         Nanos(time.0 * self.pace)
     }
 
-    /// Returns a fact that a node has reported in the recording run.
-    pub(super) fn draw_seen_fact(&self, stream: &mut Stream) -> Option<&Target> {
-        let is_seen = |it: &&Target| it.component != "disk" && it.sightings.iter().any(|seen| seen.is_node);
-        stream.pick(&self.targets.iter().filter(is_seen).collect::<Vec<_>>()).copied()
+    /// Returns a fact that a node has reported more than once in the recording run.
+    pub(super) fn draw_recurring_fact(&self, stream: &mut Stream) -> Option<&Target> {
+        let recurs = |it: &&Target| it.sightings.iter().any(|seen| seen.is_node && seen.times_ns.len() > 1);
+        let facts: Vec<_> = self.targets.iter().filter(|it| it.component != "disk").filter(recurs).collect();
+        stream.pick(&facts).copied()
     }
 
     pub(super) fn has(&self, kind: &str) -> bool {
