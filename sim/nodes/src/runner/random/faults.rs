@@ -134,7 +134,11 @@ fn power_loss(it: &mut Episode<'_>) -> Steps {
     steps
 }
 
+/// The restart kills a node that is still shutting down. Without one, it can finish, and starts after the faults.
 fn stop(it: &mut Episode<'_>) -> Steps {
+    if it.stream.ratio(1, 3) {
+        return one(Action::Stop { node: it.node() });
+    }
     let start = Action::Restart { node: it.same_node(), release: None };
     vec![(Nanos::ZERO, Action::Stop { node: it.node() }), (it.lasting, start)]
 }

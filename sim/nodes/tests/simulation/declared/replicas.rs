@@ -137,7 +137,7 @@ fn a_node_that_awaits_the_request_to_stop_runs_its_shutdown() {
         let node = move |env: Env<Fact>, me: Me| async move {
             env.emit(Fact::Reached { nodes: 0 });
             me.stop_requested().await;
-            env.sleep(SECOND).await;
+            env.sleep(55 * SECOND).await;
             assert!(is_sound, "the shutdown fails");
         };
         with_any_fact().node("server", node)
