@@ -143,11 +143,12 @@ const NAME_RULES: &[NameRule] = &[
     },
     NameRule {
         files: &["sim/harness/src/"],
-        // `overwrite` only compares a file with the stream, and a test in `called` reads the output of a child.
+        // `overwrite` only compares a file with the stream, and `called` and `invocation` read a child's output.
         except: &[
             "sim/harness/src/cli",
             "sim/harness/src/pool",
             "sim/harness/src/called",
+            "sim/harness/src/invocation",
             "sim/harness/src/campaign/overwrite",
         ],
         names: &["stdout"],
