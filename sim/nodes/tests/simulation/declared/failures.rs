@@ -4,6 +4,7 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use env::Env;
 use failpoints::point;
+use harness::invocation::SelectedTest;
 use sim::cluster::{Cluster, Me};
 
 use super::{Fact, SECOND, plain, serve, site, with_clients};
@@ -76,6 +77,9 @@ fn a_slower_start_is_no_fix() {
     };
     // Each process of this test must use the same directory.
     let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("a_slower_start_is_no_fix");
+    if SelectedTest::current().is_none() && out.exists() {
+        fs::remove_dir_all(&out).expect("an earlier test has left it");
+    }
     let (run, replay) = (format!("run loss --seed 1 --out {}", out.display()), out.join("loss-1.toml"));
     cluster(Duration::ZERO, false).test_command(&run, 1, "no-order");
     let kept = out.join("kept.toml");

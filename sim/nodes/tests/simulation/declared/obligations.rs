@@ -33,8 +33,16 @@ fn each_declaration_must_happen() {
             .sometimes("small", || (), stores(1))
     };
     all().test_command("run --seeds 1..10", 0, "not tested yet: the failpoint `nowhere`");
-    let unmet = "the failpoint `nowhere`, the kind of message `gossip`, the operation `refused`, the role `nobody`";
-    all().test_command("run --seeds 1..200", 3, unmet);
+    let unmet = [
+        "the failpoint `nowhere`",
+        "the kind of message `gossip`",
+        "the operation `refused`",
+        "the role `nobody`",
+        "the state `huge`",
+    ];
+    let line =
+        |name| format!("never tested: {name}: the system declares it; correct or remove it, or run more seeds\n");
+    all().test_command("run --seeds 1..200", 3, &unmet.map(line).concat());
     only(plain(), "pause").sometimes("small", || (), stores(1)).test_command("run --seeds 1..200", 0, "200 runs");
 }
 
