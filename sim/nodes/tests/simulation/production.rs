@@ -1,7 +1,5 @@
 //! One seeded property: the same calls have the same results in the simulator and on the host's disk and network.
 
-#![expect(clippy::disallowed_methods, reason = "the test compares the simulator with the host")]
-
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use env::{Bytes, Delivery, Env, File, Open, Stat, read_exact_at};
