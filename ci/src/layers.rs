@@ -37,8 +37,14 @@ pub const CRATES: &[Crate] = &[
     Crate {
         folder: "sim/harness",
         name: "harness",
-        may_use: &["disks", "events", "failpoints", "histories", "seeds", "text-files"],
+        may_use: &["disks", "events", "failpoints", "histories", "runs", "seeds", "text-files"],
         never: STORE,
+    },
+    Crate {
+        folder: "sim/runs",
+        name: "runs",
+        may_use: &["disks", "events", "failpoints", "seeds", "text-files"],
+        never: &["clap", "harness", "madsim", "node", "raft", "scenarios", "sim"],
     },
     Crate {
         folder: "sim/histories",
@@ -60,7 +66,7 @@ pub const CRATES: &[Crate] = &[
     },
     Crate { folder: "sim/compose", name: "compose", may_use: &["seeds", "text-files"], never: NO_HARNESS },
     Crate { folder: "sim/images", name: "images", may_use: &[], never: NO_HARNESS },
-    Crate { folder: "sim/cluster", name: "cluster", may_use: &["env", "failpoints", "harness"], never: STORE },
+    Crate { folder: "sim/cluster", name: "cluster", may_use: &["env", "failpoints", "runs"], never: STORE },
     Crate {
         folder: "sim/reenact",
         name: "reenact",
@@ -170,7 +176,7 @@ const NAME_RULES: &[NameRule] = &[
         remedy: "move it to the folder `tests`; the store must not know the simulator",
     },
     NameRule {
-        files: &["failpoints/", "node/", "sim/env/", "sim/events/", "sim/harness/"],
+        files: &["failpoints/", "node/", "sim/env/", "sim/events/", "sim/harness/", "sim/runs/"],
         except: &[],
         names: &["madsim"],
         anywhere: true,

@@ -10,8 +10,8 @@ const SOURCES: &str = "sim/harness/src/";
 /// The layers from top to bottom. All other modules form the lowest one.
 const LAYERS: &[&str] = &["cli", "campaign", "questions", "experiment", "pool"];
 
-/// The modules that belong to a layer, but lie outside its directory. `counter` has the `main` of a test program.
-const ELSEWHERE: &[(&str, &str)] = &[("counter", "cli"), ("losses", "questions")];
+/// The modules that belong to a layer, but lie outside its directory.
+const ELSEWHERE: &[(&str, &str)] = &[("losses", "questions")];
 
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let mut findings = Vec::new();

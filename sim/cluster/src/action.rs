@@ -1,17 +1,17 @@
 //! The general steps, and the types of their fields.
 
-use harness::plan::{
+use runs::plan::{
     Endpoint, Field, KnobSpec, Nanos, Node, PlanError, PointAction, Ratio, Sides, SignedNanos, Site, Spot,
     field::quote, vocabulary::Draw,
 };
 
-/// The roles of every system that lists them under `harness::plan::name::ROLES`.
+/// The roles of every system that lists them under `runs::plan::name::ROLES`.
 ///
 /// `reporter` is the process whose event set off the step, or the nearest step that it follows. `same` is the process
 /// at which the nearest step that it follows was aimed.
 pub const ROLES: &[&str] = &["reporter", "same"];
 
-harness::actions! {
+runs::actions! {
     /// A process loses power and starts again.
     PowerLoss "power-loss", r#"{ at = "1s", do = "power-loss", node = "node-2", down = "500ms" }"# {
         /// The process that loses power.
@@ -333,7 +333,7 @@ impl Action {
     }
 }
 
-harness::checked_names! {
+runs::checked_names! {
     /// One of the system's words for `release`.
     Release, "release", |spot| spot.listed("release")?, |draw| draw.word("release");
 
@@ -344,7 +344,7 @@ harness::checked_names! {
     Operation, "admin operation", |spot| spot.listed("admin operation")?, |draw| draw.word("admin operation");
 }
 
-harness::closed_list! {
+runs::closed_list! {
     /// A fault of a disk.
     DiskFault, "kind of disk fault",
         "read-eio|short-read|stall|write-eio|sync-eio|name-eio|enospc|rot|misdirected-write|lost-write|false-sync" {

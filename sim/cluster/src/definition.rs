@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, panic::Location, path::PathBuf, time::Duration};
 
 use env::{BoxFuture, Env};
 use failpoints::{DefectTable, SiteTable};
-use harness::plan::Nanos;
+use runs::plan::Nanos;
 
 use crate::{Call, Exit, Me, Script, property::Property, registers::Connect};
 

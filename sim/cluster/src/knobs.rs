@@ -2,12 +2,12 @@
 //!
 //! A system may define knobs with the same names, to give them other defaults.
 
-use harness::plan::{Between, Nanos, Ratio, Size};
+use runs::plan::{Between, Nanos, Ratio, Size};
 
 const NO_TIME: Between = Between::new(Nanos::ZERO, Nanos::ZERO);
 const SLOWEST: Between = Between::new(Nanos::secs(10), Nanos::secs(10));
 
-harness::knobs! {
+runs::knobs! {
     /// How long a frame travels on a healthy link.
     NET_DELAY "net.delay": Between = Between::new(Nanos::micros(100), Nanos::micros(500)), NO_TIME => SLOWEST;
     /// The share of lossy frames that every link drops.

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::event::SimulatorEvent;
+use runs::event::SimulatorEvent;
 
 /// The result of a property for one event: `None` if the event does not concern it, or else [`check!`](crate::check).
 pub type Checked = Option<Result<(), String>>;

@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use harness::{
+use runs::{
     Stream,
     plan::{Nanos, Node, On, PointAction, Site, Step, When},
 };

@@ -20,7 +20,7 @@ use std::{marker::PhantomData, time::Duration};
 
 use self::{backend::WithoutSystemFile, typed::TypedOperations};
 pub use self::{
-    backend::{Aim, AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan, Suspect},
+    backend::{Aim, AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan, Suspect, handle},
     plan::{AnyPlan, AnyUnplanned, PlanningResult},
 };
 pub(crate) use self::{systems::Systems, typed::CheckedFile};
@@ -97,7 +97,7 @@ impl AnySystem {
             forks_runs: !S::ISOLATES_RUNS,
             is_declared: S::aiming().is_some(),
             run_timeout: S::RUN_TIMEOUT,
-            command: S::command(),
+            command: crate::called::command(S::COMMAND),
             setup_keys: S::Setup::KEYS,
             vocabulary: Vocabulary::of::<S>(),
             scenarios: scenario::all::<S>().map(|scenario| (scenario.name, scenario.histories)).collect(),
@@ -111,7 +111,7 @@ impl AnySystem {
             marks: vocabulary::marks::<S>().map(|mark| mark.name()).collect(),
             faults: S::faults(),
             canary: S::canary(),
-            backend: S::backend().unwrap_or(&WithoutSystemFile),
+            backend: S::backend().map_or(&WithoutSystemFile, backend::from_handle),
             typed: &PhantomData::<S>,
         }))
     }

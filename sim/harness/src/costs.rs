@@ -6,16 +6,9 @@
 
 use std::collections::BTreeMap;
 
+pub use runs::costs::{Costs, TIME, WAITING};
+
 use crate::run::RunStats;
-
-/// The total of each cost in one run, such as the number of disk syncs, by name.
-pub type Costs = BTreeMap<String, u64>;
-
-/// The name of the cost that totals how long clients waited for their operations to complete, in nanoseconds.
-pub const WAITING: &str = "waiting time of clients";
-
-/// The name of the cost that measures a run's simulated duration, in nanoseconds.
-pub const TIME: &str = "simulated time";
 
 /// Collects the costs of the same plans on two builds. Each cost is divided by the amount of work that its run did.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,39 +1,25 @@
 //! Matches failures against those that the user listed as known, in the system file's `known` key or with `--known`.
 //! Commands still report a known failure, but do not fail because of it.
-//!
-//! An entry is part of a fingerprint, optionally followed by a *cause*, as in `lost-write when kill, db count = 1`. The
-//! cause lists *ingredients*: step kinds, crash points (file operations after which a machine crashes) and choices
-//! (values that the plan picked from the system file). An entry with a cause accepts only the runs that include all of
-//! its ingredients. A `caused by` part counts as an ingredient once a control run has confirmed it; see `fault`.
-//!
-//! An entry without a cause must name details of the failure, since all lost writes, for example, share a fingerprint.
-//!
-//! `entry` parses an entry, and `pattern` compares the part before the cause with fingerprints.
 
-mod entry;
-mod fault;
-mod pattern;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::{entry::KnownEntry, fault::FaultLabel};
+pub use runs::known::{KnownEntry, format_entry, suggested_entry};
+use runs::known::{is_only_step_kind, names_test_case, quoted};
+
 use crate::{
     any::AnyPlan,
     cases::TIMING_ASSUMPTIONS,
     failure::ReportedFailure,
     outcome::Outcome,
-    plan::field::quote,
     text::{counted, inline},
     verdict::Class,
 };
 
 /// The label for known failures. Run totals count them under this name instead of their verdict class.
 pub const KNOWN: &str = "known";
-
-/// Separates the fingerprint from the cause in a `known` entry, as in `lost-write when kill`.
-const CAUSE_SEPARATOR: &str = " when ";
 
 /// The longest fingerprint, in bytes, that [`accept_advice`] suggests on a single line. For a longer one, the advice
 /// adds that a few of its words are enough.
@@ -91,20 +77,6 @@ pub fn is_known(entries: &[KnownEntry], class: Class, fingerprint: &str, ingredi
     class.is_violation() && entries.iter().any(|entry| entry.accepts(class, fingerprint, ingredients))
 }
 
-/// Whether a `known` entry might accept a failure with this fingerprint. This ignores the failure's verdict class and
-/// any `when` clause, which could still rule the entry out.
-///
-/// An entry that blames an aimed fault does not count. Its pattern can be as broad as `lost-write`, and would hide the
-/// failures of recording runs, which aim no faults.
-pub fn may_accept(entries: &[KnownEntry], fingerprint: &str) -> bool {
-    entries.iter().any(|entry| entry.is_class() || entry.matches_without_aimed_fault(fingerprint))
-}
-
-/// Whether a `known` entry accepts this fingerprint whatever else happens, so that a run can rely on it before it ends.
-pub fn always_accepts(entries: &[KnownEntry], fingerprint: &str) -> bool {
-    entries.iter().any(|entry| entry.always_accepts(fingerprint))
-}
-
 /// Whether a single entry matches both fingerprints, which suggests that they are two wordings of the same failure.
 pub fn share_an_entry(entries: &[KnownEntry], one: &str, other: &str) -> bool {
     entries.iter().any(|entry| entry.matches_fingerprint(one) && entry.matches_fingerprint(other))
@@ -159,35 +131,15 @@ pub fn note_lines(entries: &[KnownEntry], fingerprint: &str) -> String {
     notes.iter().flatten().map(|note| format!("  {label}: {note}\n")).collect()
 }
 
-/// Formats a `known` entry as `FINGERPRINT when A, B`, or as the fingerprint alone if `cause` is empty.
-pub fn format_entry(fingerprint: &str, cause: &[String]) -> String {
-    if cause.is_empty() {
-        fingerprint.to_owned()
-    } else {
-        // `at calls open data` implies `at calls open`.
-        let is_implied = |part: &str| {
-            part.starts_with("at calls ") && cause.iter().any(|other| other.starts_with(&format!("{part} ")))
-        };
-        let parts: Vec<&str> = cause.iter().map(String::as_str).filter(|part| !is_implied(part)).collect();
-        format!("{fingerprint}{CAUSE_SEPARATOR}{}", parts.join(", "))
-    }
-}
-
-/// Returns the entry that accepts exactly this fingerprint with this cause. A `*` in it is no wildcard.
-pub fn suggested_entry(fingerprint: &str, cause: &[String]) -> String {
-    let prefix = if fingerprint.contains('*') { entry::EXACT_PREFIX } else { "" };
-    format!("{prefix}{}", format_entry(fingerprint, cause))
-}
-
 /// Returns a fingerprint as reports show it. Users copy that of a test case into `known`, where it must match no other.
 pub fn literal_case(fingerprint: &str) -> String {
-    if pattern::names_test_case(fingerprint) { suggested_entry(fingerprint, &[]) } else { fingerprint.to_owned() }
+    if names_test_case(fingerprint) { suggested_entry(fingerprint, &[]) } else { fingerprint.to_owned() }
 }
 
 /// Whether an entry would name only a checker's rule and kinds of steps, and so accept other bugs.
 pub fn is_too_broad(fingerprint: &str, cause: &[String]) -> bool {
     let names_only_rule = fingerprint.split('/').count() == 2 && !fingerprint.contains(' ');
-    names_only_rule && cause.iter().all(|part| fault::is_only_step_kind(part))
+    names_only_rule && cause.iter().all(|part| is_only_step_kind(part))
 }
 
 /// Returns the `Accept:` line of a report, which tells the user what to add to `known` to tolerate a failure.
@@ -196,10 +148,7 @@ pub fn accept_advice(fingerprint: &str, cause: &[String]) -> String {
         return TOO_BROAD_ADVICE.to_owned();
     }
     let entry = quoted(&suggested_entry(fingerprint, cause));
-    if fingerprint.len() <= ONE_LINE_FINGERPRINT_MAX
-        || pattern::names_test_case(fingerprint)
-        || fingerprint.contains('*')
-    {
+    if fingerprint.len() <= ONE_LINE_FINGERPRINT_MAX || names_test_case(fingerprint) || fingerprint.contains('*') {
         return format!("Accept:    add {entry} to `known` in `[run]` of the system file\n");
     }
     let part = if cause.is_empty() { "a few of its words are" } else { "before `when`, a few of its words are" };
@@ -218,10 +167,3 @@ pub const REJECTED_ADVICE: &str =
 /// The `Accept:` line of a report, for a failure that no entry can tell from other bugs.
 const TOO_BROAD_ADVICE: &str =
     "Accept:    a `known` entry would hide other bugs too, because no step is aimed at a file or a function\n";
-
-/// Formats a `known` entry as a TOML string that the user can paste into the system file.
-fn quoted(entry: &str) -> String {
-    let mut text = String::new();
-    quote(&inline(entry), &mut text);
-    text
-}

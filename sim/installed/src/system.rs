@@ -32,7 +32,6 @@ use std::{
 use failpoints::Catalog;
 use harness::{
     Outcome, Plan, RunOptions, Scenario, System,
-    any::Backend,
     check::CheckSpec,
     error::Refused,
     event::{Event, Value},
@@ -83,12 +82,12 @@ impl System for Installed {
         run::run_leaving_disks(plan, options, Some(limit), &disks)
     }
 
-    fn backend() -> Option<&'static dyn Backend> {
-        Some(&Self)
+    fn backend() -> Option<harness::system::BackendHandle> {
+        Some(harness::any::handle(&Self))
     }
 
-    fn explain(plan: &Plan<Self>) -> Vec<String> {
-        explain::lost_write_lines(plan, Effort::Calls(explain::LOST_WRITE_SEARCH_CALLS_MAX))
+    fn explain(plan: &Plan<Self>) -> Option<Vec<String>> {
+        Some(explain::lost_write_lines(plan, Effort::Calls(explain::LOST_WRITE_SEARCH_CALLS_MAX)))
     }
 
     fn subjects(event: &Event<Self>, _: &Ledger) -> Vec<harness::report::Subject> {

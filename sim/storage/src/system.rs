@@ -143,8 +143,8 @@ impl System for Tested {
         Catalog { sites: &[], defects: &[defects::TABLE] }
     }
 
-    fn explain(plan: &Plan<Self>) -> Vec<String> {
-        run::explain(plan)
+    fn explain(plan: &Plan<Self>) -> Option<Vec<String>> {
+        Some(run::explain(plan))
     }
 
     fn scenarios() -> &'static [&'static Scenario<Self>] {

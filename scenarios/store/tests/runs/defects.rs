@@ -64,7 +64,7 @@ fn explanation(name: &str) -> Vec<String> {
     let options = GenerateOptions { defects: vec![name.to_owned()] };
     let mut plans = (1..=SEEDS).map(|seed| (scenario.generate)(seed, &options));
     let fails = |plan: &Plan| run::run(plan, &RunOptions::default()).verdict.check == history.check;
-    Store::explain(&plans.find(fails).expect("one of the seeds fails"))
+    harness::losses::explain(&plans.find(fails).expect("one of the seeds fails"))
 }
 
 #[test]

@@ -18,6 +18,7 @@ use crate::{
     registry::Entry,
     run::{Coverage, LeftOut, RunOptions},
     scenario::GenerateOptions,
+    system::BackendHandle,
     system::PlansFor,
     text::counted,
     verdict::Verdict,
@@ -423,4 +424,13 @@ pub enum Depth {
     Until(std::time::Instant),
     /// The user asked for the explanation, and waits however long it takes.
     Full,
+}
+
+/// Wraps a backend for [`System::backend`](crate::System::backend).
+pub fn handle(backend: &'static dyn Backend) -> BackendHandle {
+    BackendHandle(Box::new(backend))
+}
+
+pub(super) fn from_handle(handle: BackendHandle) -> &'static dyn Backend {
+    *handle.0.downcast::<&'static dyn Backend>().expect("`handle` makes the result of `System::backend`")
 }

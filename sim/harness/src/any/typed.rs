@@ -182,7 +182,8 @@ impl<S: System> TypedOperations for PhantomData<S> {
     }
 
     fn explain(&self, plan: &AnyPlan) -> Vec<String> {
-        S::explain(&plan.typed())
+        let plan = plan.typed();
+        S::explain(&plan).unwrap_or_else(|| crate::losses::explain(&plan))
     }
 
     fn refuse_system_file(&self, name: &Path) -> Option<Refused> {

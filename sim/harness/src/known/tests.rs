@@ -1,6 +1,7 @@
 //! Tests which failures a `known` entry accepts.
 
 use super::*;
+use crate::system::{always_accepts, may_accept};
 
 /// Returns the fingerprint of a run in which the test case `name` failed.
 fn case_fingerprint(name: &str) -> String {

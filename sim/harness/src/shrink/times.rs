@@ -2,7 +2,7 @@
 
 use super::Reduction;
 use crate::{
-    plan::{Action, Nanos, Plan, When},
+    plan::{Action, Nanos, Plan, When, rounding::round_down},
     system::System,
 };
 
@@ -64,24 +64,6 @@ fn set_duration(action: &mut impl Action, index: usize, time: Nanos) {
     });
 }
 
-/// Returns simpler variants, for shrinking to try, of a failpoint action such as `1*sleep(4333ms)`, each with one of
-/// its numbers rounded down to one significant digit.
-pub fn rounder(action: &str) -> Vec<String> {
-    let mut variants = Vec::new();
-    let mut from = 0;
-    while let Some(offset) = action[from..].find(|c: char| c.is_ascii_digit()) {
-        let start = from + offset;
-        let end = action[start..].find(|c: char| !c.is_ascii_digit()).map_or(action.len(), |length| start + length);
-        if let Ok(number) = action[start..end].parse::<u64>()
-            && round_down(number, 1) != number
-        {
-            variants.push(format!("{}{}{}", &action[..start], round_down(number, 1), &action[end..]));
-        }
-        from = end;
-    }
-    variants
-}
-
 /// Returns simpler times to try in place of `time`: a round number near half of it, and `time` rounded down to one or
 /// two significant digits.
 ///
@@ -97,13 +79,6 @@ pub fn simpler(time: Nanos) -> Vec<Nanos> {
     times.into_iter().map(Nanos).collect()
 }
 
-/// Rounds `number` down to `digits` significant digits.
-fn round_down(number: u64, digits: u32) -> u64 {
-    let length = number.checked_ilog10().map_or(1, |log| log + 1);
-    let unit = 10_u64.pow(length.saturating_sub(digits));
-    number / unit * unit
-}
-
 /// Returns the number of decimal digits in `number`, not counting trailing zeros.
 fn significant_digits(number: u64) -> usize {
     number.to_string().trim_end_matches('0').len()
@@ -112,6 +87,7 @@ fn significant_digits(number: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::rounding::rounder;
 
     #[test]
     fn times_become_shorter_and_rounder() {

@@ -174,18 +174,18 @@ impl System for Scripted {
         &[]
     }
 
-    fn backend() -> Option<&'static dyn Backend> {
-        Some(&Self)
+    fn backend() -> Option<harness::system::BackendHandle> {
+        Some(harness::any::handle(&Self))
     }
 
-    fn explain(plan: &Plan<Self>) -> Vec<String> {
+    fn explain(plan: &Plan<Self>) -> Option<Vec<String>> {
         if plan.setup.has("sigint-in-explanation", plan.seed) {
             kill_process(getpid(), Signal::INT).expect("a process can signal itself");
             while !harness::pool::interrupt::happened() {
                 std::thread::yield_now();
             }
         }
-        vec!["the smallest loss".to_owned()]
+        Some(vec!["the smallest loss".to_owned()])
     }
 }
 

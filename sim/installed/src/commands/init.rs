@@ -159,7 +159,7 @@ impl Args {
     /// Runs the `init` command: writes the files of the named template, or lists the templates if there is no name. If
     /// one of the files already exists with different contents, it writes nothing. Returns the exit status.
     pub fn init(&self) -> Result<u8, Refused> {
-        let command = Installed::command();
+        let command = harness::called::command(Installed::COMMAND);
         let Some(name) = &self.name else {
             let row = |Template { name, description, .. }: &Template| format!("{name:<23}{description}\n");
             let rows: String = SYSTEMS.iter().map(row).collect();

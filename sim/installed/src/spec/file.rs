@@ -29,7 +29,10 @@ pub fn names_system_file(argument: &Path) -> bool {
 pub fn read(path: &Path) -> Result<SystemFile, SystemError> {
     let text = read_normalized_text(path)?;
     if is_plan(&text) {
-        return Err(SystemError::IsPlan { path: path.to_owned(), program: Installed::command() });
+        return Err(SystemError::IsPlan {
+            path: path.to_owned(),
+            program: harness::called::command(Installed::COMMAND),
+        });
     }
 
     let directory = project_directory(path);

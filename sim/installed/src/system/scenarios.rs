@@ -19,7 +19,7 @@ pub fn list_scenarios(system: &SystemFile, pattern: Option<&str>) -> Vec<Entry> 
             UPGRADE_SCENARIO => "Faults during an upgrade, and during its rollback if the file allows one.",
             _ => "Faults during the admin table of this name.",
         };
-        let command = format!("{} run SYSTEM.toml {name}", Installed::command());
+        let command = format!("{} run SYSTEM.toml {name}", harness::called::command(Installed::COMMAND));
         Entry::new(name, description, command)
     };
     let names = [FAULTS.name.to_owned()].into_iter().chain(system.scenarios());

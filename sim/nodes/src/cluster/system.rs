@@ -11,7 +11,6 @@ use failpoints::Catalog;
 use harness::{
     Event, GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
     aiming::Aiming,
-    any::Backend,
     check::{Check, CheckSpec},
     event::Value,
     plan::{FactSpec, KnobSpec, Words, name::ROLES},
@@ -139,8 +138,8 @@ impl<F: Facts> System for Declared<F> {
         Some(&installed::<F>().test_name)
     }
 
-    fn backend() -> Option<&'static dyn Backend> {
-        Some(&Obligations)
+    fn backend() -> Option<harness::system::BackendHandle> {
+        Some(harness::any::handle(&Obligations))
     }
 
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
