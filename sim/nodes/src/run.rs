@@ -16,7 +16,7 @@ mod translate;
 use std::{
     future::Future,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -134,9 +134,11 @@ where
     let losses = world.losses.clone();
     losses.lock().wanted.clone_from(&options.losses);
     let uses_sockets = Arc::new(AtomicBool::new(false));
+    // `ended.failures` lacks a panic that the runner has waited for, as in a shutdown.
+    let awaited_panic = Arc::new(OnceLock::<String>::new());
     let ended = {
         let (plan, recorder, nodes) = (plan.clone(), recorder.clone(), config.nodes.clone());
-        let uses_sockets = uses_sockets.clone();
+        let (uses_sockets, awaited_panic) = (uses_sockets.clone(), awaited_panic.clone());
         world.try_run(move |sim| {
             // Processes get their numbers in the order in which they are named.
             nodes.iter().for_each(|name| drop(sim.process(name)));
@@ -144,6 +146,11 @@ where
             async move {
                 let ended = until_violation(phases, &recorder).await;
                 uses_sockets.store(sim.core.uses_sockets(), Relaxed);
+                if let Some(Cause::Panicked { location, .. }) =
+                    sim.core.first_failure.lock().as_ref().map(|it| &it.cause)
+                {
+                    awaited_panic.get_or_init(|| location.to_string());
+                }
                 ended
             }
         })
@@ -184,6 +191,8 @@ where
     let failure = failed::failure(&ended.refused_calls, judged_by_system, &config.nodes).or(failure(ended.end));
     let mut outcome = Outcome::new(&plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded);
     if let Some(Cause::Panicked { location, .. }) = judged_by_system.first().map(|failure| &failure.cause) {
+        failed::add_place(&mut outcome, location);
+    } else if let Some(location) = awaited_panic.get().filter(|_| !S::MANAGES_PROCESSES) {
         failed::add_place(&mut outcome, location);
     }
     let losses = std::mem::take(&mut losses.lock().happened);

@@ -4,6 +4,8 @@
 //! The other plans end too soon for that. Consecutive long plans take the kinds of faults in turn, so that a default
 //! test has each kind several times.
 
+use std::ops::RangeInclusive;
+
 use harness::{
     Stream,
     plan::{Nanos, Node, On, Step, When},
@@ -28,7 +30,7 @@ const ROUNDS: u64 = 3;
 const FAULTS_PER_ROUND: u64 = 2;
 
 /// The range of a round's length. A fault lasts half of it at most.
-const ROUND: (Nanos, Nanos) = (Nanos::secs(30), Nanos::secs(150));
+const ROUND_SECONDS: RangeInclusive<u64> = 30..=150;
 
 /// The range of the time from a fact to a fault that should hit the work which the fact begins.
 pub(super) const LONG_DELAY: (Nanos, Nanos) = (Nanos::millis(50), Nanos::secs(3));
@@ -39,7 +41,7 @@ pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<St
     if !seed.is_multiple_of(SEEDS) || kinds.is_empty() || !menu.has("note") {
         return None;
     }
-    let length = time(&mut stream, ROUND.0, ROUND.1);
+    let length = Nanos::secs(stream.range(ROUND_SECONDS));
     // The system first runs without faults for a while.
     let lead = time(&mut stream, Nanos(length.0 / 8), length);
     let mut steps = Vec::new();
@@ -61,7 +63,7 @@ pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<St
         }
         for turn in round * FAULTS_PER_ROUND..(round + 1) * FAULTS_PER_ROUND {
             let kind = kinds[((first_turn + turn) % kinds.len() as u64) as usize];
-            let least = if stream.ratio(1, 4) { Nanos::millis(10) } else { Nanos(length.0 / 5) };
+            let least = one_of(&mut stream, &[Nanos::millis(10), Nanos(length.0 / 5), Nanos(length.0 / 2)]);
             let lasting = time(&mut stream, least, Nanos(length.0 / 2));
             let delay = time(&mut stream, Nanos::millis(1), Nanos(length.0 / 8));
             let aim = menu.draw_recurring_fact(&mut stream).filter(|_| stream.ratio(1, 2));

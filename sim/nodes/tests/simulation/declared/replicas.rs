@@ -143,5 +143,5 @@ fn a_node_that_awaits_the_request_to_stop_runs_its_shutdown() {
         with_any_fact().node("server", node)
     };
     cluster(true).test_command("run --seeds 1..40", 0, "40 runs");
-    cluster(false).test_command("run --seeds 1..40", 1, "the shutdown fails");
+    cluster(false).test_command("run --seeds 1..200 --fail-fast", 1, "the shutdown fails (after #.#): at ");
 }
