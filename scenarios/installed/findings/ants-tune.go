@@ -1,7 +1,7 @@
 // Shows that ants loses a wake-up: growing a full pool with Tune must release a Submit that waits for room.
 //
 // Run it with `go run` in a checkout of ants, on a host with at least two CPUs. It races the two calls, and exits with
-// status 1 if a Submit stays blocked. See docs/library-findings.md.
+// status 1 if a Submit stays blocked. See FINDINGS.md.
 package main
 
 import (

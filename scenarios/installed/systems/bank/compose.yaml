@@ -1,4 +1,4 @@
-# A bank with a planted bug, assertions and a test template. docs/compose.md says how to run it.
+# A bank with a planted bug, assertions and a test template. ../../README.md says how to run it.
 x-python: &python
   image: debian-python
   environment: [PYTHONPATH=/sdk]
