@@ -2,7 +2,7 @@
 # checks the dependencies for security advisories.
 #
 # Each job calls one script of ci/jobs, whose first lines say what it checks. If a campaign finds a failure, its job is
-# red until the failure is fixed or known, and its corpus is an artifact of the job. docs/red-job.md explains what to do
+# red until the failure is fixed or known, and its corpus is an artifact of the job. docs/ci.md explains what to do
 # with it.
 name: campaign
 

@@ -1,6 +1,6 @@
 # Runs the scenarios for each pull request.
 #
-# Reenact writes the annotations and the summary of the job. docs/red-job.md explains what to do with a failure.
+# Reenact writes the annotations and the summary of the job. docs/ci.md explains what to do with a failure.
 name: scenarios
 
 on:

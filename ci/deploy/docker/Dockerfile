@@ -5,7 +5,7 @@
 #     docker run --rm --network none --security-opt seccomp=reenact-seccomp.json --security-opt apparmor=reenact \
 #         --cap-drop ALL --user "$(id -u):$(id -g)" --volume "$PWD:/work" reenact run systems/redis.toml
 #
-# docs/hosts.md explains the options. Keep the image: a failure repeats with the same programs.
+# docs/install.md explains the options. Keep the image: a failure repeats with the same programs.
 ARG BASE=debian:bookworm-slim
 FROM $BASE
 

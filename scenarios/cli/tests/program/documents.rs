@@ -27,7 +27,7 @@ fn the_manual_has_the_exit_statuses_of_the_help() {
         Some(format!("| {status} | {} |", meaning.trim_start()))
     };
     let printed: Vec<String> = statuses.lines().map_while(row).collect();
-    assert_eq!(table(&read(repository(), "docs/exit-status.md"), "# Exit status"), printed);
+    assert_eq!(table(&read(repository(), "docs/verdicts.md"), "## Exit status"), printed);
 }
 
 #[test]
@@ -44,9 +44,10 @@ fn the_reference_is_what_the_program_prints() {
     assert!(read(repository(), "docs/reference.md") == page, "run this test with REENACT_WRITE_GUIDES=1");
 }
 
-/// The pages of the keys are written by hand, but their rows come from the program.
+/// The page of the keys is written by hand, but its rows come from the program.
 #[test]
 fn each_key_of_the_system_file_has_one_row_in_the_reference() {
+    const PAGE: &str = "docs/system-file.md";
     const HEADER: &str = "| key | meaning | default |\n|---|---|---|\n";
     let list = stdout(&reenact(repository(), &["list", "keys", "--json"]), 0);
     let keys: Vec<Value> = serde_json::from_str(&list).expect("a JSON array");
@@ -56,23 +57,20 @@ fn each_key_of_the_system_file_has_one_row_in_the_reference() {
         (name.to_owned(), format!("| `{name}` | {meaning} | {default} |"))
     };
     let mut missing: BTreeMap<String, String> = keys.iter().map(row).collect();
-    for table in ["node", "client", "workload", "test", "admin", "invariant", "run"] {
-        let page = format!("docs/keys-{table}.md");
-        let text = read(repository(), &page);
-        let mut present = text.clone();
-        for shown in text.split(HEADER).skip(1).flat_map(|rest| rest.lines().take_while(|it| it.starts_with('|'))) {
-            let name = shown.split('`').nth(1).unwrap_or_default();
-            let row = missing.remove(name).unwrap_or_else(|| panic!("{page}: `{name}` is unknown or listed twice"));
-            present = present.replacen(shown, &row, 1);
-        }
-        if present != text {
-            let writes_pages = std::env::var_os("REENACT_WRITE_GUIDES").is_some();
-            assert!(writes_pages, "{page} has outdated rows; run this test with REENACT_WRITE_GUIDES=1");
-            write(repository(), &page, &present);
-        }
+    let text = read(repository(), PAGE);
+    let mut present = text.clone();
+    for shown in text.split(HEADER).skip(1).flat_map(|rest| rest.lines().take_while(|it| it.starts_with('|'))) {
+        let name = shown.split('`').nth(1).unwrap_or_default();
+        let row = missing.remove(name).unwrap_or_else(|| panic!("{PAGE}: `{name}` is unknown or listed twice"));
+        present = present.replacen(shown, &row, 1);
+    }
+    if present != text {
+        let writes_pages = std::env::var_os("REENACT_WRITE_GUIDES").is_some();
+        assert!(writes_pages, "{PAGE} has outdated rows; run this test with REENACT_WRITE_GUIDES=1");
+        write(repository(), PAGE, &present);
     }
     let rows: Vec<String> = missing.into_values().collect();
-    assert!(rows.is_empty(), "add these rows to the pages docs/keys-*.md:\n{}", rows.join("\n"));
+    assert!(rows.is_empty(), "add these rows to {PAGE}:\n{}", rows.join("\n"));
 }
 
 #[test]
@@ -81,7 +79,8 @@ fn the_paths_in_documents_exist() {
         let folder = text.split('/').next().unwrap_or_default();
         text.contains('/') && !text.contains([' ', '*', '<']) && repository().join(folder).join("Cargo.toml").is_file()
     };
-    for page in ["ARCHITECTURE.md", "CONTRIBUTING.md", "README.md", "docs/events.md", "docs/your-system.md"] {
+    for page in ["ARCHITECTURE.md", "CONTRIBUTING.md", "README.md", "scenarios/store/EVENTS.md", "docs/your-system.md"]
+    {
         let text = read(repository(), page);
         let paths: Vec<&str> = text.split('`').skip(1).step_by(2).filter(is_path).collect();
         let missing: Vec<&&str> = paths.iter().filter(|path| !repository().join(path).exists()).collect();

@@ -26,26 +26,26 @@ const CARGO: &str = r#"cargo() {
 /// The date that `init` and `test` write. With the present one, the runs of a page would differ from day to day.
 const DATE: &str = "2026-12-01T23:00:00Z";
 
-/// The pages that a test follows.
-const PAGES: [&str; 20] = [
+/// The examples that a test follows. Each is a whole page, or `PAGE#HEADING` for one of its `##` sections.
+const EXAMPLES: &[&str] = &[
     "README.md",
-    "docs/application.md",
     "docs/campaigns.md",
     "docs/cargo.md",
+    "docs/checks.md",
     "docs/clients.md",
-    "docs/clusters.md",
+    "docs/clusters.md#A first system",
+    "docs/clusters.md#An application with a database",
     "docs/compose.md",
-    "docs/delays.md",
-    "docs/fixes.md",
-    "docs/functions.md",
-    "docs/incident.md",
-    "docs/known-failures.md",
+    "docs/fixes.md#Accept known failures",
+    "docs/fixes.md#From a failure to a regression test",
     "docs/operator.md",
-    "docs/reproduce.md",
-    "docs/state.md",
-    "docs/store.md",
-    "docs/test-faults.md",
-    "docs/tests.md",
+    "docs/plans.md#Inject a fault from a test",
+    "docs/plans.md#Reproduce a bug from a report",
+    "docs/plans.md#Wait for a function",
+    "docs/store.md#Reproduce a TiKV incident",
+    "docs/store.md#Run the scenarios",
+    "docs/tests.md#Find a flaky test",
+    "docs/tests.md#Find a race",
     "docs/tutorial.md",
     "docs/workloads.md",
 ];
@@ -102,26 +102,26 @@ impl Shell<'_> {
     }
 }
 
-fn follow(page: &str) {
-    follow_with(&[page], &[]);
+fn follow(example: &str) {
+    follow_with(&[example], &[]);
 }
 
-/// Follows the pages in one directory, so a page can use the files of an earlier one.
-fn follow_with(pages: &[&str], variables: &[(&str, &Path)]) {
+/// Follows the examples in one directory, so an example can use the files of an earlier one.
+fn follow_with(examples: &[&str], variables: &[(&str, &Path)]) {
     let root = tempfile::tempdir().expect("a temporary directory");
     let (directory, programs) = (root.path().join("work"), root.path().join("bin"));
     [&directory, &programs].into_iter().for_each(|path| fs::create_dir(path).expect("the directory is writable"));
     symlink(env!("CARGO_BIN_EXE_reenact"), programs.join("reenact")).expect("the directory is writable");
     let writes_pages = std::env::var_os("REENACT_WRITE_GUIDES").is_some();
     let mut shell = Shell { directory, programs, variables, status: 0, writes_pages };
-    for page in pages {
-        follow_in(&mut shell, page);
+    for example in examples {
+        follow_in(&mut shell, example);
     }
 }
 
-fn follow_in(shell: &mut Shell<'_>, page: &str) {
-    assert!(PAGES.contains(&page), "add {page} to `PAGES`");
-    let text = read(repository(), page);
+fn follow_in(shell: &mut Shell<'_>, example: &str) {
+    assert!(EXAMPLES.contains(&example), "add {example} to `EXAMPLES`");
+    let text = text_of(example);
     let mut present = text.clone();
     let parts: Vec<&str> = text.split("```").collect();
     for pair in parts.chunks_exact(2) {
@@ -135,28 +135,43 @@ fn follow_in(shell: &mut Shell<'_>, page: &str) {
         }
     }
     if shell.writes_pages {
-        write(repository(), page, &present);
+        // Another test may have rewritten another section meanwhile.
+        let page = page_of(example);
+        write(repository(), page, &read(repository(), page).replacen(&text, &present, 1));
     }
 }
 
-/// The lines of output in the console blocks of a page.
-fn shown_lines(page: &str) -> Vec<String> {
-    let text = read(repository(), page);
+fn page_of(example: &str) -> &str {
+    example.split_once('#').map_or(example, |(page, _)| page)
+}
+
+fn text_of(example: &str) -> String {
+    let text = read(repository(), page_of(example));
+    let Some((_, heading)) = example.split_once('#') else { return text };
+    let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));
+    section.unwrap_or_else(|| panic!("{example} is missing")).to_owned()
+}
+
+/// The lines of output in the console blocks of an example.
+fn shown_lines(example: &str) -> Vec<String> {
+    let text = text_of(example);
     let lines = text.split("```").filter_map(|block| block.strip_prefix("console\n")).flat_map(str::lines);
     lines.filter(|line| !line.is_empty() && !line.starts_with("$ ")).map(str::to_owned).collect()
 }
 
 #[test]
-fn a_test_follows_each_page_with_console_examples_and_few_lines_are_cut() {
-    let mut pages = Vec::new();
+fn a_test_follows_each_console_block_and_few_lines_are_cut() {
+    let count_blocks = |text: &str| text.matches("```console\n").count();
     for directory in ["", "docs/"] {
         let files = fs::read_dir(repository().join(directory)).expect("the directory exists");
         let names = files.map(|file| format!("{directory}{}", file.expect("it is readable").file_name().display()));
-        pages.extend(names.filter(|name| name.ends_with(".md") && read(repository(), name).contains("```console\n")));
+        for page in names.filter(|name| name.ends_with(".md")) {
+            let examples = EXAMPLES.iter().filter(|example| page_of(example) == page);
+            let followed: usize = examples.map(|example| count_blocks(&text_of(example))).sum();
+            assert_eq!(followed, count_blocks(&read(repository(), &page)), "add the examples of {page} to `EXAMPLES`");
+        }
     }
-    pages.sort();
-    assert_eq!(pages, PAGES);
-    let lines: Vec<String> = PAGES.into_iter().flat_map(shown_lines).collect();
+    let lines: Vec<String> = EXAMPLES.iter().copied().flat_map(shown_lines).collect();
     let cut = lines.iter().filter(|line| line.contains(ELLIPSIS)).count();
     assert!(5 * cut <= lines.len(), "{cut} of {} lines of output have an ellipsis", lines.len());
 }
@@ -188,18 +203,18 @@ fn the_readme_prints_what_it_shows() {
 #[test]
 #[ignore = "slow: it shrinks a failure"]
 fn the_guide_for_the_store_prints_what_it_shows() {
-    follow("docs/store.md");
+    follow("docs/store.md#Run the scenarios");
 }
 
 #[test]
 fn the_guide_for_an_incident_prints_what_it_shows() {
-    follow("docs/incident.md");
+    follow("docs/store.md#Reproduce a TiKV incident");
 }
 
 #[test]
 #[ignore = "slow: it needs servers"]
 fn the_guide_for_clusters_prints_what_it_shows() {
-    follow_with(&["docs/clusters.md", "docs/known-failures.md"], &[]);
+    follow_with(&["docs/clusters.md#A first system", "docs/fixes.md#Accept known failures"], &[]);
 }
 
 #[test]
@@ -222,13 +237,13 @@ fn the_guide_for_compose_files_prints_what_it_shows() {
 #[test]
 #[ignore = "slow: it needs PostgreSQL"]
 fn the_shop_goes_from_its_failure_to_a_confirmed_fix() {
-    follow("docs/fixes.md");
+    follow("docs/fixes.md#From a failure to a regression test");
 }
 
 #[test]
 #[ignore = "slow: it needs pytest"]
 fn a_flaky_test_goes_from_its_failure_to_a_confirmed_fix() {
-    follow("docs/tests.md");
+    follow("docs/tests.md#Find a flaky test");
 }
 
 #[test]
@@ -240,7 +255,7 @@ fn a_cargo_project_keeps_its_failure_as_a_test() {
 
 #[test]
 fn a_race_shrinks_to_its_line() {
-    follow("docs/delays.md");
+    follow("docs/tests.md#Find a race");
 }
 
 #[test]
@@ -252,7 +267,7 @@ fn the_guide_for_campaigns_prints_what_it_shows() {
 #[test]
 #[ignore = "slow: it needs etcd"]
 fn the_guide_for_functions_prints_what_it_shows() {
-    follow("docs/functions.md");
+    follow("docs/plans.md#Wait for a function");
 }
 
 #[test]
@@ -264,23 +279,23 @@ fn the_guide_for_operations_prints_what_it_shows() {
 #[test]
 #[ignore = "slow: it needs redis"]
 fn the_guide_for_states_prints_what_it_shows() {
-    follow("docs/state.md");
+    follow("docs/checks.md");
 }
 
 #[test]
 #[ignore = "slow: it needs PostgreSQL"]
 fn the_guide_for_applications_prints_what_it_shows() {
-    follow("docs/application.md");
+    follow("docs/clusters.md#An application with a database");
 }
 
 #[test]
 #[ignore = "slow: it needs redis"]
 fn the_guide_for_bug_reports_prints_what_it_shows() {
-    follow("docs/reproduce.md");
+    follow("docs/plans.md#Reproduce a bug from a report");
 }
 
 #[test]
 #[ignore = "slow: it needs redis and pytest"]
 fn the_guide_for_faults_from_a_test_prints_what_it_shows() {
-    follow("docs/test-faults.md");
+    follow("docs/plans.md#Inject a fault from a test");
 }
