@@ -68,9 +68,15 @@ pub const CRATES: &[Crate] = &[
     Crate { folder: "sim/images", name: "images", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/cluster", name: "cluster", may_use: &["env", "failpoints", "runs"], never: STORE },
     Crate {
+        folder: "sim/processes",
+        name: "processes",
+        may_use: &["cluster", "env", "failpoints", "runs"],
+        never: NO_HARNESS,
+    },
+    Crate {
         folder: "sim/reenact",
         name: "reenact",
-        may_use: &["cluster", "env", "failpoints", "harness", "sim"],
+        may_use: &["cluster", "env", "failpoints", "harness", "processes", "runs", "sim"],
         never: &["node"],
     },
     Crate { folder: "sim/functions", name: "functions", may_use: &["events"], never: NO_HARNESS },
@@ -115,7 +121,12 @@ pub const CRATES: &[Crate] = &[
         never: &[],
     },
     Crate { folder: "scenarios/raft-kv", name: "raft-kv", may_use: &["reenact"], never: &["node"] },
-    Crate { folder: "scenarios/cli", name: "cli", may_use: &["harness", "installed", "scenarios"], never: &[] },
+    Crate {
+        folder: "scenarios/cli",
+        name: "cli",
+        may_use: &["cluster", "env", "harness", "installed", "processes", "scenarios"],
+        never: &[],
+    },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },
 ];
 

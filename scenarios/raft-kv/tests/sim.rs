@@ -1,6 +1,4 @@
-//! Simulates the store. Run it with `cargo sim`.
-
-#![cfg(any(madsim, feature = "simulate"))]
+//! Simulates the store: as real processes with `cargo test`, and on madsim with `cargo sim`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,11 +17,12 @@ fn simulate() {
 fn scenarios_find_their_bugs() {
     let bugs = [
         ("upgrade-and-rollback", "early-format", "a snapshot has an unknown format; upgrade this node"),
-        ("forced-recovery", "unsaved-voters", "recovers/no-progress"),
+        ("forced-recovery", "unsaved-voters", if cfg!(madsim) { "recovers/no-progress" } else { "comes-back" }),
         ("concurrent-splits", "stale-split", "disjoint-ranges/violated"),
         ("snapshot-collection", "eager-collector", "cannot open #-#.snapshot"),
     ];
-    for (scenario, defect, fingerprint) in bugs {
+    // Only madsim can filter messages.
+    for (scenario, defect, fingerprint) in bugs.into_iter().filter(|bug| cfg!(madsim) || bug.0 != "concurrent-splits") {
         cluster().test_command(&format!("run {scenario} --defect {defect} --seeds 1..3"), 1, fingerprint);
     }
 }

@@ -1,18 +1,25 @@
 //! The builder with which users define a cluster.
 
-use std::{fmt::Display, marker::PhantomData, ops::RangeInclusive, path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    fmt::Display,
+    marker::PhantomData,
+    ops::RangeInclusive,
+    path::PathBuf,
+    process::{Command, ExitCode},
+    time::Duration,
+};
 
 use env::{BoxFuture, Env, event::Facts};
 use failpoints::{DefectTable, SiteTable};
 
 use crate::{
     Call, Checked, Entry, Event, Exit, Me, Script, Simulator, Tolerate,
-    definition::{Definition, Group, Operate},
+    definition::{Body, Definition, Group, Operate, Program},
     property::Property,
     registers,
 };
 
-/// A system under test. `F` is the `Fact` enum that `facts!` defines, and `S` is the simulator.
+/// A system under test. `F` is the `Fact` enum that `facts!` defines, or `()`, and `S` is the simulator.
 ///
 /// End the definition with [`Cluster::test`] or [`Cluster::main`], which report any mistake in it.
 #[must_use = "a cluster does nothing until you call `test` or `main`"]
@@ -38,7 +45,39 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
         self
     }
 
-    /// Adds the nodes `NAME-1`, `NAME-2` and so on. Each random plan draws their number from `counts`.
+    /// Adds the nodes `NAME-1`, `NAME-2` and so on, as real processes. Random plans draw their number from `counts`.
+    ///
+    /// `main` is called in a new process at each start, and may use any library, threads, files and statics. It blocks
+    /// while the node serves. A panic in any thread, or an error, fails the run. `cargo sim` cannot run such nodes.
+    #[track_caller]
+    pub fn processes<T: Into<Exit>>(
+        mut self,
+        name: &'static str,
+        counts: RangeInclusive<u64>,
+        main: impl Fn(Me) -> T + Send + Sync + 'static,
+    ) -> Self {
+        let body = Body::Blocking(Box::new(move |me| main(me).into()));
+        self.definition.groups.push(Group::with_body(name, Some(counts), body));
+        self.facts_from_tracing()
+    }
+
+    /// Like [`Cluster::processes`], for a built program. `configure` adds its arguments at each start, and may write
+    /// files. The program's facts are the JSON lines of its output.
+    #[track_caller]
+    pub fn programs(
+        mut self,
+        name: &'static str,
+        counts: RangeInclusive<u64>,
+        path: impl Into<PathBuf>,
+        configure: impl Fn(&mut Command, Me) -> &mut Command + Send + Sync + 'static,
+    ) -> Self {
+        let body = Body::Program(Program { path: path.into(), configure: Box::new(configure) });
+        self.definition.groups.push(Group::with_body(name, Some(counts), body));
+        self
+    }
+
+    /// Adds the nodes `NAME-1`, `NAME-2` and so on, which both simulators can run. Random plans draw their number from
+    /// `counts`.
     ///
     /// `main` is called at each start. A node that panics or returns an error fails the run.
     #[track_caller]
@@ -167,6 +206,45 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
         self.only_once("releases")
     }
 
+    /// Makes the nodes of `group` run a [built program](Cluster::programs) in one of the [releases](Cluster::releases).
+    /// `cargo sim` leaves that release out.
+    pub fn release_program(
+        mut self,
+        group: &'static str,
+        release: &'static str,
+        path: impl Into<PathBuf>,
+        configure: impl Fn(&mut Command, Me) -> &mut Command + Send + Sync + 'static,
+    ) -> Self {
+        let program = Program { path: path.into(), configure: Box::new(configure) };
+        self.definition.release_programs.push((group, release, program));
+        self
+    }
+
+    /// Counts a `tracing` event as a fact if its message is that fact's name. [`Cluster::processes`] implies this.
+    pub fn facts_from_tracing(mut self) -> Self {
+        self.definition.has_traced_facts = true;
+        self
+    }
+
+    /// Declares that the nodes install a `tracing` subscriber or a logger of their own, so real processes get none.
+    /// To report facts, it must print JSON, or include `reenact::layer()`.
+    pub fn own_subscriber(mut self) -> Self {
+        self.definition.has_own_subscriber = true;
+        self
+    }
+
+    /// Passes these environment variables on to real processes, which otherwise see none of the test's.
+    pub fn pass_variables(mut self, names: impl IntoIterator<Item = &'static str>) -> Self {
+        self.definition.variables.extend(names);
+        self
+    }
+
+    /// Names the crates in which plans hold the threads of real processes. The default is those of the workspace.
+    pub fn crates(mut self, names: impl IntoIterator<Item = &'static str>) -> Self {
+        self.definition.crates.extend(names);
+        self
+    }
+
     /// Adds the `TABLE` of a `failpoints::sites!` module. Random plans delay its sites, and make them `return`.
     pub fn failpoints(mut self, table: SiteTable) -> Self {
         self.definition.sites.push(table);
@@ -240,8 +318,10 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
         S::start(self.definition, Entry::Main)
     }
 
-    /// Replays the [kept plans](Cluster::regressions), then runs 200 seeds of each scenario and of random plans. Call
-    /// it from a `#[test]`. `REENACT_SEEDS=1..5000` selects other seeds. It prints a summary even if it passes.
+    /// Replays the [kept plans](Cluster::regressions), then runs 200 seeds of each scenario and of random plans. Real
+    /// processes stop earlier, after about a CPU minute. `REENACT_SEEDS=1..5000` selects other seeds.
+    ///
+    /// Call it from a `#[test]`, whose body runs again in each process. It prints a summary even if it passes.
     ///
     /// # Panics
     /// If a run fails, or if the runs prove nothing. The message has the command that reproduces the failure.

@@ -1,7 +1,7 @@
 //! The data that a simulator needs to test a cluster.
 #![allow(missing_docs, reason = "the methods of `Cluster` describe the fields")]
 
-use std::{ops::RangeInclusive, panic::Location, path::PathBuf, time::Duration};
+use std::{ops::RangeInclusive, panic::Location, path::PathBuf, process::Command, time::Duration};
 
 use env::{BoxFuture, Env};
 use failpoints::{DefectTable, SiteTable};
@@ -22,6 +22,12 @@ pub struct Definition<F> {
     pub registers: Option<(u64, Connect<F>)>,
     pub keys: u64,
     pub releases: Vec<&'static str>,
+    /// A group, a release, and the program that this group runs in that release.
+    pub release_programs: Vec<(&'static str, &'static str, Program)>,
+    pub has_traced_facts: bool,
+    pub has_own_subscriber: bool,
+    pub variables: Vec<&'static str>,
+    pub crates: Vec<&'static str>,
     pub sites: Vec<SiteTable>,
     pub defects: Vec<DefectTable>,
     pub messages: Vec<&'static str>,
@@ -54,9 +60,24 @@ pub struct Group<F> {
     pub name: &'static str,
     /// The possible numbers of processes. `None` for a single one, whose name has no number.
     pub counts: Option<RangeInclusive<u64>>,
-    pub main: Main<F>,
+    pub body: Body<F>,
     pub place: &'static Location<'static>,
 }
+
+/// The code of a group's processes. Only a task can run on madsim.
+pub enum Body<F> {
+    Task(Main<F>),
+    Blocking(Box<dyn Fn(Me) -> Exit + Send + Sync>),
+    Program(Program),
+}
+
+/// A built program, and the function that adds its arguments.
+pub struct Program {
+    pub path: PathBuf,
+    pub configure: Configure,
+}
+
+pub type Configure = Box<dyn Fn(&mut Command, Me) -> &mut Command + Send + Sync>;
 
 /// A fault that random plans inject only into a system that claims to survive it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +102,11 @@ impl<F> Definition<F> {
             registers: None,
             keys: KEYS,
             releases: Vec::new(),
+            release_programs: Vec::new(),
+            has_traced_facts: false,
+            has_own_subscriber: false,
+            variables: Vec::new(),
+            crates: Vec::new(),
             sites: Vec::new(),
             defects: Vec::new(),
             messages: Vec::new(),
@@ -140,7 +166,16 @@ impl<F> Group<F> {
             let main = main(env, me);
             Box::pin(async move { main.await.into() })
         });
-        Self { name, counts, main, place: Location::caller() }
+        Self::with_body(name, counts, Body::Task(main))
+    }
+
+    #[track_caller]
+    pub(crate) fn with_body(name: &'static str, counts: Option<RangeInclusive<u64>>, body: Body<F>) -> Self {
+        Self { name, counts, body, place: Location::caller() }
+    }
+
+    pub fn is_task(&self) -> bool {
+        matches!(self.body, Body::Task(_))
     }
 
     pub fn range(&self) -> RangeInclusive<u64> {

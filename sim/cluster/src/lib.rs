@@ -9,10 +9,13 @@ mod builder;
 pub mod definition;
 pub mod knobs;
 mod map_facts;
+pub mod mistakes;
 mod process;
 pub mod property;
 pub mod registers;
 mod script;
+pub mod test;
+pub mod traced;
 
 use std::process::ExitCode;
 
@@ -25,6 +28,15 @@ pub use crate::{
     property::{Checked, Event},
     script::Script,
 };
+
+/// The name of the scenario with random plans.
+pub const RANDOM: &str = "random";
+
+/// The process that performs admin operations.
+pub const OPERATOR: &str = "operator";
+
+/// The word of `Cluster::without` that is no kind of step.
+pub const ROLLBACK: &str = "rollback";
 
 /// Runs the commands for a cluster.
 pub trait Simulator {

@@ -6,7 +6,7 @@ use env::{Env, EventSink};
 
 use crate::{
     Definition, Event,
-    definition::{Group, Operate},
+    definition::{Body, Group, Operate},
     property::{Closure, Property},
     registers::Connect,
 };
@@ -16,11 +16,13 @@ impl<F: 'static> Definition<F> {
     pub fn map_facts<G: 'static>(self, wrap: fn(F) -> G, unwrap: fn(&G) -> &F) -> Definition<G> {
         let typed = move |env: Env<G>| env.with_events(Arc::new(Wrapping { sink: env.events.clone(), wrap }));
         let groups = |groups: Vec<Group<F>>| {
-            let convert = |Group { name, counts, main, place }| Group::<G> {
-                name,
-                counts,
-                main: Box::new(move |env, me| main(typed(env), me)),
-                place,
+            let convert = |Group { name, counts, body, place }| {
+                let body: Body<G> = match body {
+                    Body::Task(main) => Body::Task(Box::new(move |env, me| main(typed(env), me))),
+                    Body::Blocking(main) => Body::Blocking(main),
+                    Body::Program(program) => Body::Program(program),
+                };
+                Group { name, counts, body, place }
             };
             groups.into_iter().map(convert).collect()
         };
@@ -34,6 +36,11 @@ impl<F: 'static> Definition<F> {
             registers: self.registers.map(|(count, old)| (count, connect(old))),
             keys: self.keys,
             releases: self.releases,
+            release_programs: self.release_programs,
+            has_traced_facts: self.has_traced_facts,
+            has_own_subscriber: self.has_own_subscriber,
+            variables: self.variables,
+            crates: self.crates,
             sites: self.sites,
             defects: self.defects,
             messages: self.messages,

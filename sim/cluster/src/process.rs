@@ -1,6 +1,6 @@
 //! The arguments and the result of the functions that run in a cluster's processes.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, path::PathBuf, sync::Arc};
 
 use env::BoxFuture;
 
@@ -18,6 +18,8 @@ pub struct Me {
     pub nodes: Vec<String>,
     /// The release that the process runs as, or an empty string.
     pub release: String,
+    /// The directory of a real process that survives its restarts. On madsim, use `env.disk`.
+    pub directory: PathBuf,
     stop: Arc<dyn Stop>,
 }
 
@@ -31,7 +33,7 @@ impl Me {
     #[doc(hidden)]
     pub fn new(name: String, peers: Vec<String>, nodes: Vec<String>, release: String, stop: Arc<dyn Stop>) -> Self {
         let number = 1 + peers.iter().take_while(|peer| **peer != name).count() as u64;
-        Self { name, number, peers, nodes, release, stop }
+        Self { name, number, peers, nodes, release, directory: PathBuf::new(), stop }
     }
 
     /// Completes when a `stop` or an `upgrade` asks the process to shut down. It is killed if it does not return

@@ -1,8 +1,19 @@
 //! The user's client for `Cluster::linearizable`, without its type.
 
-use std::fmt::Display;
+use std::{fmt::Display, time::Duration};
 
 use env::{BoxFuture, Env};
+
+/// A call is slow after this time, or after [`SLOW_FACTOR`] times the fastest success if that is longer.
+pub const SLOW_AFTER: Duration = Duration::from_secs(2);
+/// See [`SLOW_AFTER`].
+pub const SLOW_FACTOR: u32 = 4;
+
+/// That time doubles for each slow call in a row. During the faults, it does so only this often.
+pub const DOUBLINGS_MAX: u32 = 3;
+
+/// The most slow calls of one client. Each makes the search for an order more expensive.
+pub const SLOW_CALLS_MAX: usize = 8;
 
 /// Creates the user's client.
 pub type Connect<F> = Box<dyn Fn(Env<F>, Vec<String>) -> Box<dyn Registers> + Send + Sync>;

@@ -27,6 +27,10 @@ pub struct Script {
 }
 
 impl Script {
+    /// The seeds by which a simulator decides whether it supports a scenario.
+    #[doc(hidden)]
+    pub const SAMPLED_SEEDS: RangeInclusive<u64> = 1..=50;
+
     #[doc(hidden)]
     pub fn new(within: Nanos, stream: Stream) -> Self {
         Self { within, stream, steps: Vec::new(), triggers: Vec::new(), previous: None, wait: Nanos::ZERO, on: None }

@@ -16,6 +16,21 @@ pub trait Facts: Clone + std::fmt::Debug + Eq + Serialize + DeserializeOwned + S
     fn value(&self, field: &str) -> Option<Value<'static>>;
 }
 
+/// A system without facts.
+impl Facts for () {
+    fn kinds() -> Vec<FactSpec> {
+        Vec::new()
+    }
+
+    fn kind(&self) -> (usize, &'static str) {
+        panic!("`()` is no fact; define the facts with `facts!`")
+    }
+
+    fn value(&self, _: &str) -> Option<Value<'static>> {
+        None
+    }
+}
+
 /// Takes the caller's path to serde and the type of text fields in brackets, followed by the rows.
 #[doc(hidden)]
 #[macro_export]
@@ -30,7 +45,7 @@ macro_rules! fact_table {
         #[derive(Clone, Debug, PartialEq, Eq, $crate::serde::Serialize, $crate::serde::Deserialize)]
         #[serde(crate = $serde, tag = "fact", rename_all = "kebab-case")]
         pub enum Fact {
-            $(#[doc = $doc] $variant {
+            $(#[doc = $doc] #[serde(alias = $name)] $variant {
                 $(#[doc = "A field for which steps can wait."] $field: $crate::fact_table!(@type $kind $text),)*
                 $(#[doc = "A field for checkers."] #[serde(default)] $checker_field: $type,)*
             },)*

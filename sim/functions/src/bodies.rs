@@ -53,9 +53,14 @@ pub struct Source {
 
 /// Returns the functions of a file. Those of a stripped file come from its unwind tables, and include the library.
 pub fn of(file: &[u8]) -> Bodies {
+    of_crates(file, &[])
+}
+
+/// Like [`of`], but if the file has any of these Rust crates, all other code counts as the library.
+pub fn of_crates(file: &[u8], crates: &[String]) -> Bodies {
     let Some(elf) = Elf::parse(file) else { return Bodies::default() };
     let table = go::Table::find(&elf);
-    let all = table.as_ref().map_or_else(|| with_library(&elf), |table| [table.bodies(), Vec::new()]);
+    let all = table.as_ref().map_or_else(|| with_library(&elf, crates), |table| [table.bodies(), Vec::new()]);
     let [ranges, library] = all.map(|some| some.into_iter().filter_map(|it| in_file(&elf, it)).collect());
     Bodies { ranges, library, is_go: table.is_some() }
 }
@@ -89,8 +94,12 @@ fn in_file(elf: &Elf<'_>, addresses: Range<u64>) -> Option<Range<usize>> {
 }
 
 /// The addresses of the program's own functions, and of those of the library.
-fn with_library(elf: &Elf<'_>) -> [Vec<Range<u64>>; 2] {
-    let named = elf.sized().map(|(address, bytes, name)| (address, !is_standard(name), bytes));
+fn with_library(elf: &Elf<'_>, crates: &[String]) -> [Vec<Range<u64>>; 2] {
+    let is_listed =
+        |symbol: &[u8]| first_name(symbol).is_some_and(|name| crates.iter().any(|it| it.as_bytes() == name));
+    let has_listed = !crates.is_empty() && elf.sized().any(|(_, _, name)| is_listed(name));
+    let is_own = |symbol: &[u8]| if has_listed { is_listed(symbol) } else { !is_standard(symbol) };
+    let named = elf.sized().map(|(address, bytes, name)| (address, is_own(name), bytes));
     let mut all: Vec<_> = named.chain(elf.unwound().into_iter().map(|(at, bytes)| (at, true, bytes))).collect();
     all.sort_unstable();
     let mut end = 0;

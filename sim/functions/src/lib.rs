@@ -151,6 +151,13 @@ fn read(elf: &Elf<'_>, words: Option<&[&str]>) -> Vec<Function> {
 }
 
 impl Function {
+    /// Whether it belongs to one of these Rust crates.
+    pub fn is_in_crates(&self, crates: &[String]) -> bool {
+        !crates.is_empty()
+            && self.language == Language::Rust
+            && self.package().split("::").next().is_some_and(|name| crates.iter().any(|it| it == name))
+    }
+
     /// Its package, crate and module, or namespace. In C, its source file, or else the first word of its name.
     pub fn package(&self) -> String {
         let name = self.names.first().map_or("", String::as_str);

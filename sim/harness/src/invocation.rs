@@ -4,15 +4,13 @@
 //! line when it is started as `BINARY --exact OPTIONS -- TEST reenact ARGUMENTS`: that runs one test, which finds the
 //! arguments here. Workers and suggested commands repeat the same selection.
 
-use std::{ffi::OsString, path::PathBuf, process::Command};
+use std::{ffi::OsString, process::Command};
 
+use runs::run::TEST_PID_VARIABLE;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 /// The word after the test's name. A number follows it if the test has started this many simulations before.
 const MARKER: &str = "reenact";
-
-/// The variable with the PID of the test that started a command.
-const TEST_PID_VARIABLE: &str = "REENACT_TEST_PID";
 
 /// A simulation in a test binary.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,15 +54,6 @@ impl SelectedTest {
     }
 }
 
-/// Returns the target directory of the cargo that runs this test, or `target` if none does.
-pub fn target_directory() -> PathBuf {
-    let ask = |cargo| {
-        let output = Command::new(cargo).args(["metadata", "--no-deps", "--format-version=1"]).output().ok()?;
-        Some(serde_json::from_slice::<serde_json::Value>(&output.stdout).ok()?["target_directory"].as_str()?.into())
-    };
-    std::env::var_os("CARGO").and_then(ask).unwrap_or_else(|| "target".into())
-}
-
 /// Ties the command line of a test to the test or the cargo that started it.
 ///
 /// The command ends when they end. cargo starts a test in the directory of its package, so the command returns to the
@@ -73,11 +62,19 @@ pub fn follow_parent() {
     let parent = std::os::unix::process::parent_id();
     let link = |name: &str| std::fs::read_link(format!("/proc/{parent}/{name}"));
     let cargo = std::env::var_os("CARGO").and_then(|cargo| std::fs::canonicalize(cargo).ok());
-    let is_of_cargo = cargo.is_some() && cargo == link("exe").ok();
-    if is_of_cargo || std::env::var(TEST_PID_VARIABLE) == Ok(parent.to_string()) {
+    if cargo.is_some() && cargo == link("exe").ok() {
         // These calls fail only if the parent is gone.
         let _ = set_parent_process_death_signal(Some(Signal::KILL));
         let _ = link("cwd").and_then(std::env::set_current_dir);
+    }
+    follow_test();
+}
+
+/// If a test started this process, makes it end with that test.
+pub fn follow_test() {
+    if std::env::var(TEST_PID_VARIABLE) == Ok(std::os::unix::process::parent_id().to_string()) {
+        // This fails only if the test is gone.
+        let _ = set_parent_process_death_signal(Some(Signal::KILL));
     }
 }
 

@@ -398,6 +398,9 @@ pub fn serve(run_other_purpose: fn(&Plan<Installed>, &Job) -> std::convert::Infa
                 Err(Stop::Failed(failure)) => CheckedRun::without_verdict(failure.check, failure.detail),
                 Err(_) => unreachable!("only a run that has begun ends in another way"),
             },
+            Purpose::RecordingBaseline => {
+                respond_and_exit(&workloads::monitor::baseline::record_inside(&resolve_plan(&plan, job), job))
+            }
             _ => match run_other_purpose(&resolve_plan(&plan, job), job) {},
         }
     })

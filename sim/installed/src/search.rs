@@ -30,6 +30,7 @@
 //! | `shapes` | the families for a machine that lags, and for operations that overlap |
 //! | `rotation`, `sweeps` | the families for repeated leader changes and for power loss sweeps |
 //! | `declared_faults` | the family for a node's failpoints and new addresses |
+//! | `named` | the plans of `[scenario.NAME]` tables |
 //! | `tours` | the family that runs all admin tables in one plan |
 //! | `survival`, `operations` | plans that compare the state before and after a fault, and the operations that they apply |
 
@@ -44,6 +45,7 @@ mod focus;
 mod loads;
 mod long_rounds;
 mod marks;
+mod named;
 mod operations;
 mod points;
 mod recorded_functions;
@@ -85,7 +87,7 @@ use crate::spec::{
     knobs::{self, Configuration},
     operator::UPGRADE_SCENARIO,
     settings::SearchPart,
-    steps::StepKind,
+    steps::{ARGUMENTS, Action, StepKind},
 };
 
 /// The default scenario, which injects random faults into the system that the user names.
@@ -271,6 +273,16 @@ impl Planner {
             return GeneratedPlan { plan, evidence: Ok(Vec::new()) };
         }
 
+        if let Some(named) = self.system.named_scenario(scenario) {
+            let stream = &mut root.stream();
+            let mut empty = Plan::new(scenario, seed, self.pick_choices_with_extreme_size(false, stream));
+            empty.defects.clone_from(&options.defects);
+            return match named::complete(empty.clone(), named, stream) {
+                Ok(plan) => GeneratedPlan { plan, evidence: Ok(Vec::new()) },
+                Err(failure) => GeneratedPlan { plan: empty, evidence: Err(failure) },
+            };
+        }
+
         let admin = self.system.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = match admin {
             Some(admin) => Some(Situation::Admin(admin)),
@@ -318,7 +330,8 @@ impl Planner {
         let (steps, new_numbers) = marks::remove_redundant(builder.into_steps());
         plan.steps = steps;
         delays::set_cpus_for_races(&mut plan);
-        plan.trigger.extend(request.subject.map(trigger));
+        plan.trigger.extend(request.subject.and_then(|subject| trigger(&system, subject)));
+        fix_release_and_arguments(&mut plan, &mut request.root.split("operator").stream());
 
         if let Some(batch) = turn.batch {
             evidence.extend(batch.totals);
@@ -362,7 +375,7 @@ impl Planner {
         builder.add_survival_rounds(request.subject, operations);
         let (steps, _) = marks::remove_redundant(builder.into_steps());
         plan.steps = steps;
-        plan.trigger.extend(request.subject.map(trigger));
+        plan.trigger.extend(request.subject.and_then(|subject| trigger(&system, subject)));
 
         // These plans ignore `--focus`. If the system has no other plans, report all of its words as unmatched.
         if let Some(focus) = &self.focus
@@ -518,9 +531,29 @@ fn set_workload(plan: &mut Plan<Installed>, position: u64, admin: Option<usize>)
 
 /// Returns the name of the event that a run must reach to count as a pass. It shows that the run exercised `subject`,
 /// the operator task or upgrade that its scenario tests.
-fn trigger(subject: Situation) -> String {
-    let fact = if subject == Situation::Upgrade { "upgraded" } else { "admin-ended" };
-    fact.to_owned()
+fn trigger(system: &SystemFile, subject: Situation) -> Option<String> {
+    match subject {
+        Situation::Upgrade => Some("upgraded".to_owned()),
+        Situation::Admin(admin) if system.operator.admins[admin].may_refuse => None,
+        _ => Some("admin-ended".to_owned()),
+    }
+}
+
+/// Writes into the plan what would otherwise change when `shrink` removes a step.
+fn fix_release_and_arguments(plan: &mut Plan<Installed>, stream: &mut Stream) {
+    let system = plan.setup.clone();
+    if system.nodes.iter().any(|node| node.earlier_releases.is_some()) {
+        let latest = system.release_count() as u64;
+        let has_upgrade = plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Upgrade);
+        plan.knobs.set(knobs::RELEASE, if has_upgrade { stream.range(1..=latest - 1) } else { latest });
+    }
+    if system.text.contains("ARGUMENT") {
+        for step in &mut plan.steps {
+            if let Action::Admin { argument, .. } = &mut step.action {
+                *argument = Some(stream.below(ARGUMENTS));
+            }
+        }
+    }
 }
 
 /// Returns the `[workload.KIND]` table for a plan, as a number from 1 to `count`. `position` counts the plans from 1.

@@ -29,6 +29,7 @@ mod keys;
 pub mod knobs;
 mod known;
 pub mod machines;
+pub mod monitor;
 mod node;
 pub mod obligations;
 pub mod operations;
@@ -37,6 +38,7 @@ pub mod paths;
 pub mod project_files;
 mod read;
 pub mod repin;
+pub mod scenarios;
 pub mod secrets;
 pub mod settings;
 mod setup;
@@ -109,6 +111,12 @@ pub struct ParsedSystem {
     pub template: Option<String>,
     /// The time limits, size limits and kinds of faults from `[run]`.
     pub limits: Limits,
+    /// The `[scenario.NAME]` tables.
+    pub named_scenarios: Vec<scenarios::NamedScenario>,
+    /// The messages of the JSON log lines that count as events.
+    pub facts: Vec<String>,
+    /// The Rust crates in which plans hold and stall threads. If it is empty, the search chooses.
+    pub crates: Vec<String>,
     /// Patterns for log lines that fail a run. `*` matches any text.
     pub alarms: Vec<String>,
     /// The entries of `known`, which match the failures that the user already knows about.
@@ -143,6 +151,10 @@ pub struct Limits {
     /// The step kinds that the `faults` key lists. If the key is absent, this is empty and random plans use the default
     /// kinds. `faults = []` also leaves it empty, so check [`ParsedSystem::has_faults`] to tell the two apart.
     pub faults: Vec<String>,
+    pub added_faults: Vec<String>,
+    pub removed_faults: Vec<String>,
+    /// The most machines of one `[node.NAME]` table that may be out at once.
+    pub out_max: Option<u64>,
     /// The disk model, which decides which unsynced writes survive a power loss.
     pub disk: DiskModel,
     /// The size limit for all files, and for all writes since the last power loss.
@@ -179,6 +191,16 @@ impl ParsedSystem {
     /// so if the file has this table, and no workload whose clients write on their own.
     pub fn has_only_operations(&self) -> bool {
         self.operator.operations.is_some() && !self.workloads.iter().any(|workload| workload.has_clients())
+    }
+
+    /// Returns the number of releases, including that of `command`.
+    pub fn release_count(&self) -> usize {
+        self.nodes.iter().map(|node| node.releases().count()).max().unwrap_or(1)
+    }
+
+    /// Returns the `[scenario.NAME]` table with this name.
+    pub fn named_scenario(&self, name: &str) -> Option<&scenarios::NamedScenario> {
+        self.named_scenarios.iter().find(|scenario| scenario.name == name)
     }
 
     /// Whether a search feature is enabled, which means that the `without` key does not list it.

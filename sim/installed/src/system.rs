@@ -226,7 +226,7 @@ fn omitted_steps(expected: &[StepKind]) -> Vec<LeftOut> {
 fn list_keys() -> Vec<Entry> {
     let to_entry = |&(table, key, default, meaning): &(&str, &str, &str, &str)| {
         let syntax = match table {
-            "node" | "admin" | "invariant" => format!("{table}.NAME.{key} = …"),
+            "node" | "admin" | "invariant" | "scenario" => format!("{table}.NAME.{key} = …"),
             "workload" => format!("workload.KIND.{key} = …"),
             "do" => format!("admin.NAME.steps = [{{ do = \"{key}\" }}]"),
             _ => format!("{table}.{key} = …"),

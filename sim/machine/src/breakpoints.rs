@@ -48,6 +48,8 @@ pub struct BreakpointSelector {
     /// Name patterns for the files in which function entries are counted, in addition to the system under test's own
     /// files. `None` if the run counts no entries at all.
     pub extra_counted_files: Option<Vec<String>>,
+    /// The Rust crates whose functions are counted, in a file that has any of them.
+    pub crates: Vec<String>,
     /// Every code file that was mapped so far, including those without breakpoints.
     pub files: Vec<CodeFile>,
     /// For each breakpoint, in the order of the shim's table: the index of its file in `files`, and the function's
@@ -152,6 +154,11 @@ impl BreakpointSelector {
         };
         retain_breakable(&mut functions, contents);
         functions.sort_by_key(|function| function.offset);
+        if functions.iter().any(|function| function.is_in_crates(&self.crates)) {
+            for function in &mut functions {
+                function.owner = if function.is_in_crates(&self.crates) { Owner::Program } else { Owner::Runtime };
+            }
+        }
 
         // For each pattern and each function: the name under which the pattern matches the function, if it does.
         let matched_names: Vec<_> =

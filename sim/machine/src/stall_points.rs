@@ -50,6 +50,8 @@ pub struct StallPointFinder {
     files: Vec<IndexedFile>,
     /// Stall points to leave out of the table, because an earlier run showed that they touch no shared memory.
     pub excluded: PrivateStallPoints,
+    /// The Rust crates in which threads stall, in a file that has any of them.
+    pub crates: Vec<String>,
 }
 
 /// The instructions that accessed only thread-private memory in a run that recorded their accesses. They are unlikely
@@ -161,7 +163,7 @@ impl StallPointFinder {
         }
 
         let decode = |contents: &[u8]| {
-            if is_python(&code.path) { decode_python(contents) } else { decode_native(contents, seed) }
+            if is_python(&code.path) { decode_python(contents) } else { decode_native(contents, seed, &self.crates) }
         };
         let DecodedFile { mut points, pauses, python_state } = isolate::with_mapped_file(&file, decode).ok()?;
         if let Some(excluded) = self.excluded.0.get(&*code.path.to_string_lossy()) {
@@ -214,8 +216,8 @@ fn can_stall_in(file: &Path, program: &Path) -> bool {
 /// Finds the instructions before which threads can stall in a compiled program or library. If it has more than
 /// [`DECODED_BYTES`] of code, `seed` chooses the functions. `pause` instructions are collected from all functions,
 /// including those of the standard library.
-fn decode_native(contents: &[u8], seed: u64) -> DecodedFile {
-    let bodies = bodies::of(contents);
+fn decode_native(contents: &[u8], seed: u64, crates: &[String]) -> DecodedFile {
+    let bodies = bodies::of_crates(contents, crates);
     let code_bytes: usize = bodies.ranges.iter().map(Range::len).sum();
     let is_chosen = |body: &Range<usize>| {
         let mut random = Random::new(mix(seed, body.len() as u64));

@@ -33,7 +33,6 @@ mod commands;
 mod hooks;
 mod invariant;
 mod linearizable;
-mod mistakes;
 mod obligations;
 mod observed;
 mod outages;
@@ -41,7 +40,9 @@ mod plans;
 mod recovery;
 mod registers;
 mod setup;
+mod support;
 mod system;
+mod traced;
 mod unserved;
 
 pub use ::cluster::{Call, Checked, Event, Me, Script, Tolerate, check};

@@ -7,7 +7,7 @@ use env::{
     event::Facts,
     serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _},
 };
-use harness::{event::Value, plan::FactSpec};
+use runs::{event::Value, plan::FactSpec};
 
 /// The functions of the hidden type that need no value. A process runs the cluster that it has defined last.
 static TYPE: RwLock<Option<Type>> = RwLock::new(None);

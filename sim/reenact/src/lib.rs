@@ -39,7 +39,7 @@
 
 #![warn(missing_docs)]
 
-#[cfg(all(feature = "test", madsim))]
+#[cfg(feature = "test")]
 mod any_fact;
 #[cfg(feature = "test")]
 mod simulator;
@@ -53,14 +53,25 @@ pub use env::{
 #[doc(hidden)]
 pub use env::{fact_table, serde};
 pub use failpoints;
-#[cfg(feature = "test")]
+#[cfg(all(feature = "test", madsim))]
 pub use harness;
+#[cfg(feature = "test")]
+pub use processes::layer;
+// Steps need only the types of `harness::plan`, so a test of real processes does not compile the commands.
+#[cfg(all(feature = "test", not(madsim)))]
+pub use runs as harness;
 #[cfg(all(feature = "test", madsim))]
 pub use sim;
 
-/// A system under test. `F` is the `Fact` enum that [`facts!`] defines. See [`cluster::Cluster`] for its methods.
+/// A system under test. `F` is the `Fact` enum that [`facts!`] defines, or `()`. [`cluster::Cluster`] has its methods.
 #[cfg(feature = "test")]
-pub type Cluster<F> = cluster::Cluster<F, simulator::Selected>;
+pub type Cluster<F = ()> = cluster::Cluster<F, simulator::Selected>;
+
+/// Like `Box::pin`, for a future of a client or an operation that is not `Send`. Those run on one thread.
+#[cfg(feature = "test")]
+pub fn local<'a, T>(future: impl Future<Output = T> + 'a) -> BoxFuture<'a, T> {
+    Box::pin(send_wrapper::SendWrapper::new(future))
+}
 
 /// Defines the enum `Fact`: the events that a process reports with [`Env::emit`]. See [`env::facts!`] for its two
 /// forms.

@@ -4,30 +4,26 @@ use std::process::ExitCode;
 
 use cluster::{Definition, Entry, Simulator};
 use env::event::Facts;
-
+#[cfg(not(madsim))]
+use processes::Processes as Implementation;
 #[cfg(madsim)]
+use sim::cluster::Tasks as Implementation;
+
 use crate::any_fact::{self, AnyFact};
 
-/// The simulator that `cfg(madsim)` selects.
+/// madsim with `cfg(madsim)`, and otherwise real processes.
 #[derive(Debug)]
 pub struct Selected;
 
 impl Simulator for Selected {
-    #[cfg(madsim)]
     fn start<F: Facts>(definition: Definition<F>, entry: Entry<'_>) -> ExitCode {
-        start_tasks(any_fact::erase(definition), entry)
-    }
-
-    #[cfg(not(madsim))]
-    fn start<F: Facts>(_: Definition<F>, _: Entry<'_>) -> ExitCode {
-        panic!("this build has no simulator; run `cargo sim`, and unset RUSTFLAGS, which overrides its `--cfg madsim`");
+        start_erased(any_fact::erase(definition), entry)
     }
 }
 
-/// It has no type parameter, so the runner is compiled with this crate, and not again with each test.
-#[cfg(madsim)]
+/// It has no type parameter, so the simulator is compiled with this crate, and not again with each test.
 #[inline(never)]
 #[track_caller]
-fn start_tasks(definition: Definition<AnyFact>, entry: Entry<'_>) -> ExitCode {
-    sim::cluster::Tasks::start(definition, entry)
+fn start_erased(definition: Definition<AnyFact>, entry: Entry<'_>) -> ExitCode {
+    Implementation::start(definition, entry)
 }

@@ -13,6 +13,9 @@ pub use crate::recorder::{
 };
 use crate::{costs::Costs, outcome::Outcome, survival::OtherLosses, verdict::Class};
 
+/// The variable with the PID of the test that started a command.
+pub const TEST_PID_VARIABLE: &str = "REENACT_TEST_PID";
+
 /// The names of the test defects that make a worker process itself misbehave. Tests enable them to check that the
 /// harness copes with a lost worker.
 pub const WORKER_DEFECTS: &[&str] =

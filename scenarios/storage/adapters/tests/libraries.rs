@@ -1,4 +1,4 @@
-//! Checks that the storage libraries fail as docs/library-findings.md describes. These tests run nightly.
+//! Checks that the storage libraries fail as FINDINGS.md describes. These tests run nightly.
 
 #[path = "adapter/command.rs"]
 mod command;

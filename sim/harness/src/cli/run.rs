@@ -105,6 +105,9 @@ pub struct Args {
     pub(super) fail_fast: bool,
     #[command(flatten)]
     pub(super) until: Until,
+    /// Starts no further seed once the runs have taken this many steps, or system calls
+    #[arg(long, value_name = "N")]
+    pub(super) work_max: Option<u64>,
     /// Directory for the plans and reports of failures
     #[arg(long, value_name = "DIR", default_value = "target/reenact")]
     pub(super) out: PathBuf,
@@ -271,7 +274,8 @@ impl<'a> Jobs<'a> {
     pub(super) fn announce(&self) {
         if !self.args.json && matches!(self.kind, RunKind::System) {
             let scenarios = counted(self.scenarios.len() as u64, "scenario");
-            output::print(&format!("{scenarios} × {}\n", counted(self.seeds.count(), "seed")));
+            let bound = if self.args.work_max.is_some() { "up to " } else { "" };
+            output::print(&format!("{scenarios} × {bound}{}\n", counted(self.seeds.count(), "seed")));
         }
     }
 
@@ -280,11 +284,18 @@ impl<'a> Jobs<'a> {
         self.seeds.count().saturating_mul(self.scenarios.len() as u64)
     }
 
+    /// Whether `--work-max` ends the runs after this job. Each scenario gets the same seeds.
+    fn is_out_of_work(&self, number: u64, work: u64) -> bool {
+        self.args
+            .work_max
+            .is_some_and(|limit| work >= limit && (number + 1).is_multiple_of(self.scenarios.len() as u64))
+    }
+
     /// Maps a job number to its scenario and seed.
     fn scenario_and_seed(&self, number: u64) -> (&'static str, u64) {
         let Self { scenarios, seeds, .. } = self;
         let scenario_count = scenarios.len() as u64;
-        if self.tested.system.needs_system_file {
+        if self.tested.system.needs_system_file || self.args.work_max.is_some() {
             // Installed programs are slow. Their scenarios take turns, so that an interrupted command has tested each.
             (scenarios[(number % scenario_count) as usize], seeds.first + number / scenario_count)
         } else {
@@ -314,7 +325,7 @@ impl<'a> Jobs<'a> {
     /// slow preliminary run, so that the user soon sees a verdict.
     fn first_job(&self) -> u64 {
         // `--fail-fast` reports the lowest seed that fails, so it must keep the order.
-        if self.args.fail_fast || !self.tested.focus().is_empty() {
+        if self.args.fail_fast || self.args.work_max.is_some() || !self.tested.focus().is_empty() {
             return 0;
         }
         let Some(setup) = self.tested.setup() else { return 0 };
@@ -360,7 +371,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
             !is_long_suite && !known::accepts(&plan.body.known_failures, plan, &done.result)
         },
         stop_if_setup_fails: system.needs_system_file,
-        is_ordered: args.fail_fast || args.until.is_given(),
+        is_ordered: args.fail_fast || args.until.is_given() || args.work_max.is_some(),
     };
 
     let mut results = Results::default();
@@ -393,8 +404,10 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
         if args.json && class == Class::Unarmed {
             results.unarmed.insert(number, json::run(&plan, &done.result));
         }
+        let is_last = jobs.is_out_of_work(number, results.system_calls);
         if !campaign::coverage::should_save(class) {
-            return ControlFlow::Continue(());
+            cancellation = is_last.then(interrupt::Cancellation::begin);
+            return if is_last { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
         }
 
         let files = save::save_failure(&args.out, &plan, &done, &build);
@@ -426,7 +439,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
         }
 
         let matches_until = args.until.is_reached(&failure.plan.body.known_failures, &failure.plan, &failure.done);
-        let stops = (args.fail_fast && !failure.is_known()) || matches_until;
+        let stops = (args.fail_fast && !failure.is_known()) || matches_until || is_last;
         results.failures.insert(number, failure);
         if !counts_cases {
             bar.set_message(format!("{} failed", results.failures.len()));

@@ -94,6 +94,7 @@ pub enum Always {
 pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiments>) -> anyhow::Result<u8> {
     let Args { seed, seeds, pool, fail_fast, out, verbose, json, server } = args;
     let args = run::Args {
+        work_max: None,
         scenarios: Vec::new(),
         defect: Vec::new(),
         without_check: Vec::new(),

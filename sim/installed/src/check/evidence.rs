@@ -267,8 +267,12 @@ impl ObligationTracker {
     pub fn required_rows(&self, system: &SystemFile, subject: Option<&str>, is_complete: bool) -> Vec<(Row, u64)> {
         let row = |it: &Obligation| Some((Row::Required(it.term(), it.runs_granted(system, subject)?), 1));
         // A known failure may end each run before the others get their turn, such as an admin table's last step.
-        let is_early =
-            |kind| matches!(kind, ObligationKind::Workload | ObligationKind::Fault | ObligationKind::Invariant);
+        let is_early = |kind| {
+            matches!(
+                kind,
+                ObligationKind::Workload | ObligationKind::Fault | ObligationKind::Invariant | ObligationKind::Property
+            )
+        };
         self.obligations.keys().filter(|it| is_complete || is_early(it.kind)).filter_map(row).collect()
     }
 

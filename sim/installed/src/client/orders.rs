@@ -117,6 +117,8 @@ pub enum Notice {
     Calls { f: Function, value: Value },
     /// The call completed. `value` is its result, or its error message.
     Returns { answer: Completion, value: Value },
+    /// The client goes on without the result of this process's operation on a key, which it may print later.
+    Slow { process: Value },
     /// The client finished an [`Order`] (a batch of requests).
     Done,
     /// The client exits, because a request tells it to simulate a crash.

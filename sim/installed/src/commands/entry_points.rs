@@ -34,6 +34,7 @@ pub fn main_with(command_line: fn() -> ExitCode) -> ExitCode {
         Role::Control => Confined::inside().or_else(open::isolated_main).unwrap_or_else(serve_run_request),
         Role::Program => client::main(),
         Role::Outside | Role::Native => {
+            harness::invocation::follow_test();
             let status = command_line();
             if interrupt::happened() {
                 machine::remove_layers_of_killed_runs();

@@ -13,6 +13,7 @@ use harness::{
     plan::written::WrittenBytes,
     recorder::withheld::WithoutViolation,
     run::{Ended, Failure, RUN_TIMEOUT},
+    verdict::{Class, Verdict},
 };
 use machine::cluster::HostId;
 use serde::{Deserialize, Serialize};
@@ -260,6 +261,7 @@ fn build_response(
     let counts_all_jumps = world.cluster().counts_all_jumps();
     let plan = jump_counter::plan_as_run(Plan { recorded: None, ..original_plan.clone() }, counts_all_jumps);
     let mut result = Outcome::new(&plan, ended, record);
+    require_scenario_steps(&plan, &mut result);
     result.cases = workloads::test::cases(world);
     let (total, parts) = world.cluster().written_hashes();
     result.written = Some(WrittenBytes::new(total, parts));
@@ -298,6 +300,18 @@ fn build_response(
         state_after_operation: workloads::operations::take_control_result(world),
     };
     Ok(CheckedRun { result, events, questions })
+}
+
+/// A random plan has many steps that miss, but a named scenario has only those that it is about.
+fn require_scenario_steps(plan: &Plan<Installed>, result: &mut Outcome) {
+    if result.verdict.class == Class::Pass
+        && plan.setup.named_scenario(&plan.scenario).is_some()
+        && let Some(idle) = result.stats.idle_steps.first()
+    {
+        let Verdict { step, time_ns, trace, .. } = result.verdict;
+        let detail = format!("step {} (`{}`) did nothing: {}", idle.step, idle.kind, idle.why);
+        result.set_verdict(Verdict::new(Class::Unarmed, "steps-took-effect", detail, step, time_ns, trace));
+    }
 }
 
 /// Collects what later commands need to shrink and explain a failure, such as the steps that took effect and the

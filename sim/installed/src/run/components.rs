@@ -46,6 +46,7 @@ pub mod disks;
 pub mod failpoints;
 pub mod faults;
 mod forks;
+pub mod inbox;
 pub mod invariants;
 pub mod logs;
 pub mod missing_files;

@@ -2,6 +2,7 @@
 //!
 //! `learn` runs once against the started system, for example to fetch its API description. `generate` reads that output
 //! and prints the operations for one plan. Both run on simulated machines, so a seed always yields the same operations.
+//! The `generate` command of a scenario runs in the same way.
 
 use std::time::{Duration, Instant};
 
@@ -123,7 +124,10 @@ fn generate_inside(request: &GenerateRequest) -> Result<String, Stop> {
     assertions::create_sdk_files()
         .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
 
-    let command = GeneratorCommands::from_system(&plan.setup).generate;
+    let command = match plan.setup.named_scenario(&plan.scenario) {
+        Some(scenario) => &scenario.source,
+        None => GeneratorCommands::from_system(&plan.setup).generate,
+    };
     run_command(&mut world, "generate", command, &request.learned, request.limit)
 }
 

@@ -21,7 +21,12 @@ use super::{
     phases::ScriptInputs,
     state::{self, Stop},
     test::{bytecode, compile, sharing, survey},
-    workloads::{self, operations::ExpectedState, test::compile_error::CompileError},
+    workloads::{
+        self,
+        monitor::baseline::{self, Baseline},
+        operations::ExpectedState,
+        test::compile_error::CompileError,
+    },
     world::{World, workload::WorkloadStates},
 };
 use crate::{
@@ -55,6 +60,8 @@ pub enum Purpose {
     RecordingPlaces,
     /// Start a test, and collect the modules that Python compiles before the first case.
     RecordingBytecode,
+    /// Record which results of the monitor go on without faults.
+    RecordingBaseline,
     /// List the programs' functions, and find out which of them the plan reaches.
     Cover,
     /// List the host files that the system uses.
@@ -112,6 +119,8 @@ pub struct Job {
     pub(super) private_places: Result<PrivateStallPoints, sharing::RecordingError>,
     /// Python's compiled modules for a standalone test, or the reason why their recording run failed.
     pub(super) bytecode: Result<Bytecode, sharing::RecordingError>,
+    /// The results of the monitor that must go on after the faults.
+    pub(super) baseline: Result<Baseline, sharing::RecordingError>,
     /// Where a failing run leaves its disks.
     #[serde(default, skip_serializing_if = "FinalDisks::is_dropped")]
     pub(super) final_disks: FinalDisks,
@@ -152,6 +161,10 @@ impl Job {
                 Purpose::Test | Purpose::RecordingPlaces => bytecode::for_plan(plan, as_ordinary_user, limit),
                 _ => Ok(Bytecode::default()),
             },
+            baseline: match purpose {
+                Purpose::Test => baseline::for_plan(plan, as_ordinary_user, limit),
+                _ => Ok(Baseline::default()),
+            },
             final_disks: FinalDisks::Dropped,
             survey: survey::for_plan(plan),
         };
@@ -176,6 +189,7 @@ impl Job {
             timing_assumptions: Vec::new(),
             private_places: self.private_places.clone(),
             bytecode: self.bytecode.clone(),
+            baseline: self.baseline.clone(),
             final_disks: FinalDisks::Dropped,
             survey: self.survey.clone(),
             ..*self
@@ -242,6 +256,8 @@ impl Job {
             }
         };
         workload_states.add(bytecode);
+        let no_baseline = |why| state::fail("machine", format!("the run without faults has no result: {why}"));
+        workload_states.add(self.baseline.clone().or_else(no_baseline)?);
         workload_states.add(self.survey.clone());
         if matches!(self.purpose, Purpose::RecordingBytecode) {
             workload_states.add(workloads::test::OnlyImports);

@@ -99,11 +99,17 @@ pub fn run_through_fault_phase(world: &mut World<'_>, inputs: ScriptInputs<'_>) 
     world.run_stage(Stage::SetUp)?;
 
     world.run_stage(Stage::Trial)?;
-    start::require_roles(world)?;
-    invariants::check_at_rest(world)?;
+    let is_started = !world.run().steps_begin_at_start();
+    if is_started {
+        start::require_roles(world)?;
+        invariants::check_at_rest(world)?;
+    }
     world.run_stage(Stage::BeforeFaults)?;
 
     fault_phase::begin(world, inputs.halt)?;
+    if !is_started {
+        world.machines().members().into_iter().try_for_each(|node| world.start_server(node))?;
+    }
     let costs_before = costs::current_totals(world);
     fault_phase::run_to_end(world, inputs.disks)?;
     costs::record_since(world, costs_before);

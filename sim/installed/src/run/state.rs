@@ -16,6 +16,7 @@ mod journal;
 mod no_effect;
 mod observer;
 mod phase;
+mod reported;
 mod starts;
 mod steps;
 mod stop;
@@ -92,6 +93,10 @@ pub struct RunState<'a> {
     /// The machine of each step, by position. While the step is due, it is the machine on which the awaited event
     /// happened. After the step acted on a node, it is that node.
     step_hosts: BTreeMap<usize, usize>,
+    /// The machine whose event made a step due, by position.
+    reporters: BTreeMap<usize, usize>,
+    /// The node that last reported each entry of `facts`.
+    last_reporters: BTreeMap<usize, usize>,
     /// The position and the simulated time of each step that took effect, in chronological order.
     effective_steps: Vec<(usize, u64)>,
     /// For each node, how often its server has started, and with which release.
@@ -114,6 +119,8 @@ struct Starts {
     count: u32,
     /// Whether the latest start ran the release from the node's `upgrade` key.
     is_upgraded: bool,
+    /// Whether the latest start has reported the fact of its `ready` key.
+    has_reported_ready: bool,
     /// The position of the `failpoint` step whose point the latest start got.
     failpoint_step: Option<usize>,
     /// Whether that point has used up its hits.
@@ -146,7 +153,7 @@ impl<'a> RunState<'a> {
             recorder,
             obligations: ObligationTracker::new(system),
             journal: Journal::new(is_for_report),
-            event_feed: EventFeed::new(!system.operator.event_invariants.is_empty()),
+            event_feed: EventFeed::for_system(&system.operator),
             observer: None,
             watches_all_output: false,
             phase: Phase::Start,
@@ -157,6 +164,8 @@ impl<'a> RunState<'a> {
             last_task_number: 0,
             due_steps,
             step_hosts: BTreeMap::new(),
+            reporters: BTreeMap::new(),
+            last_reporters: BTreeMap::new(),
             effective_steps: Vec::new(),
             starts: vec![Starts::default(); system.nodes.len()],
             ready_lineages: Default::default(),

@@ -34,7 +34,9 @@
 //! through `Status`.
 
 pub mod keys;
+pub mod monitor;
 pub mod operations;
+mod programs;
 mod table;
 mod template;
 pub mod test;
@@ -50,8 +52,10 @@ use crate::spec::{Installed, ParsedSystem, declared::Registry};
 ///
 /// * `operations` compares the states before the other clients resume.
 /// * `keys` comes before `table`, because a machine that refuses to return a log may still return wrong keys.
-/// * `test` and `template` may change any data, so they come last.
-const KINDS: &[WorkloadKind] = &[operations::KIND, keys::KIND, table::KIND, test::KIND, template::KIND];
+/// * `test` and `template` may change any data, so they come after those.
+/// * `monitor` must see the events of all others.
+const KINDS: &[WorkloadKind] =
+    &[operations::KIND, keys::KIND, table::KIND, test::KIND, template::KIND, programs::KIND, monitor::KIND];
 
 /// Tells the parser of system files how to recognise one kind of workload.
 struct WorkloadKind {

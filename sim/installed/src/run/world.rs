@@ -18,6 +18,8 @@
 //! | `targets` | resolves the machine that a step targets |
 //! | `damage` | the `damage` step, which corrupts a file |
 //! | `failpoints` | the `failpoint` step, which restarts a server with a failpoint and without it |
+//! | `expectations` | the steps `await`, `expect` and `forbid` |
+//! | `outages` | skips the steps that `at-most-out` forbids |
 //! | `withheld` | reports the failures that did not end the run |
 //! | `enter` | runs the user's commands for `reenact enter` |
 
@@ -28,7 +30,9 @@ pub mod damage;
 pub mod data;
 mod dispatch;
 pub mod enter;
+mod expectations;
 mod failpoints;
+pub mod outages;
 mod phases;
 mod records;
 pub mod steps;
@@ -135,6 +139,8 @@ pub struct World<'a> {
     calls_max: Option<u64>,
     /// Whether the knob `slow-clock` is in effect.
     has_slow_clock: bool,
+    /// The end of the latest `pause-clients` step, or of a procedure's `rest`.
+    clients_paused_until_ns: u64,
     servers: Servers,
     clients: Clients,
     /// The queue of plan steps that take time, such as `admin` and `check`, and the running admin commands.
@@ -180,7 +186,7 @@ impl<'a> World<'a> {
 
         Ok(Self {
             programs: Programs::new(containers),
-            servers: Servers::new(run.system.nodes.len()),
+            servers: Servers::new(run.system.nodes.len(), run.machines.first_release()),
             function_entries: FunctionWatcher::new(&mut run),
             calls: CallWatcher::new(&run),
             pairs: PairCoverage::default(),
@@ -189,6 +195,7 @@ impl<'a> World<'a> {
             computations: Computations::default(),
             calls_max: None,
             has_slow_clock: false,
+            clients_paused_until_ns: 0,
             logs: Logs::default(),
             faults: Faults::default(),
             addresses: Addresses::default(),
@@ -294,7 +301,7 @@ impl<'a> World<'a> {
     fn execute_task(&mut self, task: Task) -> Result<(), Stop> {
         match task {
             Task::Step(position) => steps::execute(self, position)?,
-            Task::AwaitTimeout(position) => steps::time_out_await(&self.run, position),
+            Task::AwaitTimeout(position) => expectations::time_out(&mut self.run, position),
             Task::EndFault(position) => self.faults.end(&mut self.run, position),
             Task::ClearFailpoint(node) => failpoints::clear(self, node),
             Task::StartServer(node) => {
@@ -311,6 +318,8 @@ impl<'a> World<'a> {
                 let (queries, mut context) = self.queries_with_context();
                 queries.start_queries(&mut context, invariant, None)?;
             }
+            // Another pause may last longer.
+            Task::ResumeClients if self.run.now_ns() < self.clients_paused_until_ns => {}
             Task::ResumeClients => self.set_clients_paused(self.operator.keeps_clients_paused()),
             Task::WakeWorkload(name) => self.workload(name).wake(self)?,
             Task::Heal => steps::end_fault_phase(self)?,
@@ -439,6 +448,7 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
 
     let mut cluster = Cluster::new(options, &project_entries)?;
     cluster.set_seeds(seeds);
+    cluster.aim_at_crates(&machines.system.crates);
     for workload in &machines.system.workloads {
         workload.configure_cluster(machines.system, &mut cluster);
     }

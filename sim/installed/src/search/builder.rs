@@ -155,7 +155,7 @@ impl<'a> PlanBuilder<'a> {
     pub fn admin_action(&mut self, admin: usize, preferred_node: &str) -> Action {
         let candidates = self.admin_nodes(admin);
         let node = candidates.iter().find(|name| *name == preferred_node).or_else(|| self.stream.pick(&candidates));
-        Action::Admin { name: self.system.operator.admins[admin].name.clone(), node: node.map(Target::new) }
+        Action::admin(&self.system.operator.admins[admin].name, node.map(Target::new))
     }
 
     /// Returns the machines on which a plan can start an operator task, the `[admin.NAME]` table with the index
@@ -226,12 +226,13 @@ impl<'a> PlanBuilder<'a> {
     /// Returns the kinds of isolation that the plan may inject.
     pub fn allowed_isolations(&self) -> Vec<Isolation> {
         let required_fault = |isolation: Isolation| match isolation {
-            Isolation::Alone => StepKind::Isolate,
+            Isolation::Alone | Isolation::Fully => StepKind::Isolate,
             Isolation::WithClients | Isolation::OneLink => StepKind::Partition,
             Isolation::Deaf | Isolation::Mute => StepKind::Cut,
         };
         let is_allowed = |how: &Isolation| self.allows(StepKind::Isolate) && self.allows(required_fault(*how));
-        Isolation::ALL.iter().copied().filter(is_allowed).collect()
+        // A client that cannot reach the machine learns nothing from it, so only scenarios isolate it fully.
+        Isolation::ALL.iter().copied().filter(|how| *how != Isolation::Fully).filter(is_allowed).collect()
     }
 
     /// Returns those of `kinds` that the plan may inject. It keeps their order and any duplicates.

@@ -59,7 +59,7 @@ impl PlanBuilder<'_> {
                 let (node, _) = self.opted_in_target(kind, node);
                 Action::NewAddress { node, down: lasting, reuses: self.stream.ratio(1, 2) }
             }
-            StepKind::Damage | StepKind::Admin | StepKind::Sweep => {
+            StepKind::Damage | StepKind::Admin | StepKind::Sweep | StepKind::Start => {
                 unreachable!("these steps need more than a machine")
             }
             StepKind::Mark
@@ -70,6 +70,10 @@ impl PlanBuilder<'_> {
             | StepKind::Heal
             | StepKind::Await
             | StepKind::Finish
+            | StepKind::PauseClients
+            | StepKind::Tell
+            | StepKind::Expect
+            | StepKind::Forbid
             | StepKind::Apply
             | StepKind::Begin
             | StepKind::ReadState

@@ -24,6 +24,8 @@ const DEFAULT_INTERVAL: Nanos = Nanos::millis(200);
 pub struct Client {
     /// The command for a program that performs all operations, instead of `write` and `remove`.
     pub command: Option<String>,
+    /// The commands that run from the first step on, beside any operations on keys.
+    pub programs: Vec<String>,
     /// A command that runs once, when all machines are ready.
     pub setup: Option<String>,
     /// A command that stores `$VALUE` under `$KEY`.
@@ -57,6 +59,10 @@ pub struct Client {
     /// The maximum size of a written value. It is 0 if the table has no `value-size`, and values are then a few bytes
     /// long.
     pub value_size: Size,
+    /// Whether values are decimal numbers.
+    pub has_numbers: bool,
+    /// Whether the client ignores `$NODE`, so that the copies of single machines are not meant to be checked.
+    pub routes: bool,
     /// The user, environment variables and image for the client's commands.
     pub login: Login,
 }
@@ -92,6 +98,7 @@ pub fn read(fields: &Fields<'_, '_>, nodes: &[Node], has_workloads: bool) -> Res
     fields.optional::<u64>("count")?;
     let client = Client {
         command: fields.optional("command")?,
+        programs: super::settings::read_patterns(fields.spot("programs"))?,
         setup: fields.optional("setup")?,
         write: fields.optional("write")?,
         read: fields.optional("read")?,
@@ -108,17 +115,22 @@ pub fn read(fields: &Fields<'_, '_>, nodes: &[Node], has_workloads: bool) -> Res
         cas: fields.optional("cas")?,
         replicas_min: read_replicas_min(fields, nodes)?,
         value_size: read_value_size(fields)?,
+        routes: fields.optional("routes")?.unwrap_or(false),
+        has_numbers: fields.optional("numbers")?.unwrap_or(false),
         login: Login::read(fields)?,
     };
 
     let conflict = |problem: &str| Err(fields.error(Problem::Conflict(problem.to_owned())));
-    if !client.has_program() && !has_workloads && client.verify.is_none() {
+    if !client.has_program() && !has_workloads && client.verify.is_none() && client.programs.is_empty() {
         return conflict(
             "the client needs `command`, `verify`, or commands for operations, such as `write` and `read`",
         );
     }
     if client.write.is_some() && client.read.is_none() && client.dump.is_none() {
         return conflict("the client has `write`, but neither `read` nor `dump`, so nothing can be checked");
+    }
+    if client.has_numbers && (client.value_size.0 > 0 || client.cas.is_some()) {
+        return conflict("the client has `numbers`, which works neither with `value-size` nor with `cas`");
     }
     Ok(client)
 }

@@ -6,7 +6,7 @@
 use harness::system::Setup as _;
 use machine::disk::DiskModel;
 
-use super::{Node, SystemFile, settings::SearchPart, steps::StepKind};
+use super::{Limits, Node, SystemFile, settings::SearchPart, steps::StepKind};
 
 /// The faults that random plans inject only if the `faults` key lists them. Few programs guarantee to survive these.
 const OPT_IN_FAULTS: [StepKind; 3] = [StepKind::DiskFault, StepKind::DiskFull, StepKind::KillProcess];
@@ -22,7 +22,10 @@ pub fn applicable_faults(system: &SystemFile) -> Vec<StepKind> {
     let has_one_machine = system.endpoints().len() < 2;
     // The first arm that matches decides.
     let applies = |kind: &StepKind| match *kind {
-        kind if kind == StepKind::Admin || kind.is_passive() => false,
+        kind if kind == StepKind::Admin || kind == StepKind::Start || kind.is_passive() => false,
+        kind if names(&system.limits.removed_faults, kind) => false,
+        // A sweep crashes all machines.
+        StepKind::Sweep if system.limits.out_max.is_some() => false,
         kind if has_one_machine && LINK_FAULTS.contains(&kind) => false,
         StepKind::Hold | StepKind::Sweep | StepKind::Damage | StepKind::FailedCall if system.has_only_operations() => {
             false
@@ -40,6 +43,7 @@ pub fn applicable_faults(system: &SystemFile) -> Vec<StepKind> {
             system.members().any(|node| has_opted_in(&system.nodes[node], *kind))
         }
 
+        kind if names(&system.limits.added_faults, kind) => true,
         kind if system.limits.faults.is_empty() => !OPT_IN_FAULTS.contains(&kind),
         kind => is_listed_in_faults(system, kind),
     };
@@ -48,7 +52,11 @@ pub fn applicable_faults(system: &SystemFile) -> Vec<StepKind> {
 
 /// Whether random plans inject faults, but not all of those that the `faults` key must list.
 pub fn lacks_optional_faults(system: &SystemFile) -> bool {
-    system.has_faults && OPT_IN_FAULTS.iter().any(|kind| !is_listed_in_faults(system, *kind))
+    let is_decided = |kind: StepKind| {
+        let Limits { faults, added_faults, removed_faults, .. } = &system.limits;
+        [faults, added_faults, removed_faults].iter().any(|list| names(list, kind))
+    };
+    system.has_faults && !OPT_IN_FAULTS.into_iter().all(is_decided)
 }
 
 /// Whether a node has the key that lets random plans inject `failpoint` or `new-address` steps. It does not need one
@@ -76,7 +84,11 @@ pub fn expected_step_kinds(system: &SystemFile) -> Vec<StepKind> {
 
 /// Whether the `faults` key in `[run]` explicitly lists this kind of step.
 pub fn is_listed_in_faults(system: &SystemFile, kind: StepKind) -> bool {
-    system.limits.faults.iter().any(|listed| listed == kind.as_str())
+    names(&system.limits.faults, kind)
+}
+
+fn names(list: &[String], kind: StepKind) -> bool {
+    list.iter().any(|listed| listed == kind.as_str())
 }
 
 /// Returns the disk model for a `power-loss` step: the one that the step sets, or else the system file's.

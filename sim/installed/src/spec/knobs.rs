@@ -223,6 +223,12 @@ knobs_with_usage! {
     /// If not 0, only every nth `check` and the `ask` steps query the invariants during the fault phase.
     INVARIANTS_EVERY "invariants-every": u64 = 0, 0 => 1000,
         is_fault: false, expected_for: [];
+    /// The release that the machines start in, counting from 1. With 0, it depends on whether the plan upgrades.
+    RELEASE "release": u64 = 0, 0 => 1000,
+        is_fault: false, expected_for: [];
+    /// Whether the steps begin with the first start of the programs, instead of when they work.
+    FROM_START "from-start": bool = false, false => true,
+        is_fault: false, expected_for: [];
     /// If not 0, the clients pause after this many operations while a `work` step is only waiting for other steps.
     LOAD "load": u64 = 0, 0 => 1000,
         is_fault: false, expected_for: [];

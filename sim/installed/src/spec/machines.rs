@@ -8,7 +8,12 @@ use std::net::Ipv4Addr;
 
 use harness::{Plan, system::Setup as _};
 
-use super::{Installed, SystemFile, operator::MACHINE, settings::StoredData, steps::has_check};
+use super::{
+    Installed, SystemFile, knobs,
+    operator::MACHINE,
+    settings::StoredData,
+    steps::{StepKind, has_check},
+};
 
 /// The simulated machines of a run: their names and indexes, and which nodes are currently members of the system.
 /// Membership changes when an admin procedure starts a spare machine or removes a node.
@@ -28,6 +33,17 @@ pub struct Machines<'a> {
 }
 
 impl<'a> Machines<'a> {
+    /// Returns the index of the release that the nodes start in. With `older`, a plan without upgrades runs the latest.
+    pub fn first_release(&self) -> usize {
+        let latest = self.system.release_count() - 1;
+        let has_upgrade = || self.plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Upgrade);
+        match self.plan.knobs.get(knobs::RELEASE) as usize {
+            0 if self.system.nodes.iter().all(|node| node.earlier_releases.is_none()) => 0,
+            0 => latest - usize::from(has_upgrade()),
+            number => latest.min(number - 1),
+        }
+    }
+
     /// Lists the machines of a plan as they are at the start of its run, when only the spare nodes are absent.
     pub fn new(plan: &'a Plan<Installed>) -> Self {
         let system = &plan.setup;

@@ -22,6 +22,10 @@ pub struct Node {
     pub command: String,
     /// The command that starts another release on the same data.
     pub upgrade: Option<String>,
+    /// With the key `older`: the releases before that of `command`, which is then the last but one.
+    pub earlier_releases: Option<Vec<String>>,
+    /// The event with which the program says that it is ready.
+    pub ready_fact: Option<String>,
     /// A command that runs before the program's first start, in every run.
     pub setup: Option<String>,
     /// A command that succeeds once the program is ready. Without it, the program is ready when it listens on its
@@ -111,13 +115,23 @@ fn read_table(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>,
         Some(command) => command,
         None => fields.required("command", Some("command = \"redis-server --port 6379\""))?,
     };
-    let node = Node {
+    let ready_fact = fields.spot("ready").map(|spot| super::operator::read_fact_table(&spot)).transpose()?.flatten();
+    let mut node = Node {
         upgrade: container::read_command(fields, "upgrade")?,
         setup: fields.optional("setup")?,
-        ready: container::read_command(fields, "ready")?,
+        ready: if ready_fact.is_some() { None } else { container::read_command(fields, "ready")? },
+        ready_fact,
         files,
         ..Node::with_command(name, command, fields)?
     };
+    let mut older = read_patterns(fields.spot("older"))?;
+    if let Some(previous) = older.pop() {
+        if let Some(spot) = fields.spot("upgrade").or(fields.spot("image")) {
+            return Err(spot.wrong_value("`older` has the other releases, as programs of this host; remove one key"));
+        }
+        node.upgrade = Some(std::mem::replace(&mut node.command, previous));
+        node.earlier_releases = Some(older);
+    }
 
     let Some(count) = count else { return Ok(vec![node]) };
     let numbers = 1..=count.min(MACHINES_MAX + 1);
@@ -137,6 +151,11 @@ fn is_valid_name(name: &str, has_image: bool) -> bool {
 }
 
 impl Node {
+    /// Returns the command of each release, oldest first.
+    pub fn releases(&self) -> impl Iterator<Item = &String> {
+        self.earlier_releases.iter().flatten().chain([&self.command]).chain(&self.upgrade)
+    }
+
     /// Builds a node that runs `command`, and parses its settings from `table`. Leaves `upgrade`, `setup`, `ready` and
     /// `files` empty for the caller to fill in.
     fn with_command(name: &str, command: String, table: &Fields<'_, '_>) -> Result<Self, PlanError> {
@@ -145,6 +164,8 @@ impl Node {
             kind: name.to_owned(),
             command,
             upgrade: None,
+            earlier_releases: None,
+            ready_fact: None,
             setup: None,
             ready: None,
             files: Vec::new(),

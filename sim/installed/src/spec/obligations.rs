@@ -77,7 +77,8 @@ impl Obligation {
             members.filter(|node| applies(node)).map(|node| (&node.kind, node)).collect()
         };
         let is_required = match self.kind {
-            ObligationKind::Workload | ObligationKind::Verify => true,
+            ObligationKind::Workload | ObligationKind::Verify | ObligationKind::Property => true,
+            ObligationKind::Sometimes => return Some(CAMPAIGN_RUNS),
             ObligationKind::Dump | ObligationKind::ReplicaCount => system.client.has_program(),
             // Another scenario concentrates on a few faults.
             ObligationKind::Fault => admin.is_none() && system.limits.faults.contains(&self.name),
@@ -87,6 +88,9 @@ impl Obligation {
                     [Property::EqualAtRest, Property::AtMostOne].iter().any(|it| it.as_str() == self.qualifier);
                 let has_others = operator.all_invariants().any(|it| it.name == self.name && it.properties.len() > 1);
                 !(compares && has_others && system.data_nodes().len() < 2)
+            }
+            ObligationKind::Admin if operator.admins.iter().any(|it| it.name == self.name && it.may_refuse) => {
+                return admin.is_none_or(|admin| admin == self.name).then_some(CAMPAIGN_RUNS);
             }
             ObligationKind::Admin if admin.is_some() => admin == Some(&self.name),
             // The scenario of a campaign mixes all tables with everything else.
@@ -149,6 +153,9 @@ impl Obligation {
             ObligationKind::Invariant if self.qualifier == Property::Survives.as_str() => UnmetReason::NoTwoStates,
             ObligationKind::Invariant if self.qualifier == EventInvariant::PROPERTY => UnmetReason::NotReached,
             ObligationKind::Invariant => UnmetReason::NoAnswer,
+            ObligationKind::Property => UnmetReason::NoEvent,
+            ObligationKind::Sometimes => UnmetReason::NeverTrue,
+            ObligationKind::Fact => UnmetReason::NeverReported,
             ObligationKind::Role => UnmetReason::NoMachine,
             ObligationKind::Logs => UnmetReason::NoFile,
             ObligationKind::DamagePattern => UnmetReason::NotSearched,
@@ -178,6 +185,7 @@ pub fn declared(system: &SystemFile) -> Vec<Obligation> {
     let operator = &system.operator;
     obligations.extend(operator.admins.iter().map(|admin| ObligationKind::Admin.named(&admin.name)));
     obligations.extend(operator.roles.iter().map(|(name, _)| ObligationKind::Role.named(name)));
+    obligations.extend(system.facts.iter().map(|name| ObligationKind::Fact.named(name)));
     for invariant in operator.all_invariants() {
         for property in &invariant.properties {
             obligations.push(ObligationKind::Invariant.qualified(&invariant.name, property.as_str()));

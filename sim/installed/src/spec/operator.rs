@@ -8,7 +8,9 @@ use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Node, choices, keys, operations,
+    Node, choices, keys,
+    monitor::Monitor,
+    operations,
     settings::{Variables, read_env, read_patterns},
 };
 use crate::migrate::system_file::key_or_holds;
@@ -35,6 +37,15 @@ pub const FAULTED: &str = "faulted";
 /// of the procedure's target.
 pub const OTHERS: &str = "others";
 
+/// A value for a plan step's `node`: the machine of the last awaited event, among the steps that lead up to this one.
+pub const REPORTER: &str = "reporter";
+
+/// A value for a plan step's `node`: the machine that the last of those steps with a `node` named.
+pub const PREVIOUS: &str = "previous";
+
+/// Before any value of a plan step's `node`, this selects the next running machine of the same kind.
+pub const NOT: &str = "not ";
+
 /// The keywords that a procedure step's `node` accepts in addition to the names of machines, node tables and roles.
 const RELATIVE_TARGETS: [&str; 3] = [SAME, OTHERS, "all"];
 
@@ -49,8 +60,11 @@ pub const UPGRADE_SCENARIO: &str = "upgrade-rollback";
 /// invariants and `[workload.operations]`. By default, they run on a separate machine that faults don't affect.
 #[derive(Clone, Debug, Default)]
 pub struct Operator {
-    /// The name of each role, such as `leader`, and the command that prints which machine currently has it.
-    pub roles: Vec<(String, String)>,
+    /// The name and the definition of each role, such as `leader`.
+    pub roles: Vec<(String, Role)>,
+    pub monitor: Option<Monitor>,
+    /// Whether a `[scenario.NAME]` table has a command.
+    pub has_generators: bool,
     /// The operator tasks, in the order of their `[admin.NAME]` tables. A task can refer only to those before it.
     pub admins: Vec<Admin>,
     /// The invariants that are queried periodically during a run. Those with `survives` are in `states`, and appear
@@ -62,6 +76,28 @@ pub struct Operator {
     pub event_invariants: Vec<EventInvariant>,
     /// The `[workload.operations]` table. Its commands run on the same machine as the admin commands.
     pub operations: Option<operations::OperationsTable>,
+}
+
+/// How a run finds the machine that has a role.
+#[derive(Clone, Debug)]
+pub enum Role {
+    /// This command prints its name.
+    Command(String),
+    /// It is the one that last reported this event.
+    Fact(String),
+}
+
+impl Role {
+    pub fn fact(&self) -> Option<&str> {
+        if let Self::Fact(name) = self { Some(name) } else { None }
+    }
+}
+
+/// Parses `{ fact = "NAME" }`. Returns `None` if the value is no table.
+pub(super) fn read_fact_table(spot: &Spot<'_, '_>) -> Result<Option<String>, PlanError> {
+    let Ok(fields) = spot.fields(format!("`{}`", spot.key)) else { return Ok(None) };
+    fields.only(&["fact"])?;
+    fields.required("fact", Some("fact = \"elected\"")).map(Some)
 }
 
 /// An `[admin.NAME]` table: an operator task, given as a single command or as a procedure of several steps.
@@ -88,6 +124,10 @@ pub struct Admin {
     /// Whether the command changes all replicas or none, so that they must agree even before it is retried. `None`
     /// if the file does not say.
     pub atomic: Option<bool>,
+    /// Whether a failure of the command only means that the system refused it.
+    pub may_refuse: bool,
+    /// Whether the table needs a majority of its target's kind besides the target.
+    pub keeps_majority: bool,
 }
 
 /// One step of an admin procedure, such as `{ do = "stop", node = "others" }`.
@@ -128,6 +168,8 @@ pub enum ProcedureAction {
     Remember,
     /// Waits for this long.
     Wait(Nanos),
+    /// Ends all faults, and lets the system run for this long without clients.
+    Rest(Nanos),
     /// Runs an earlier admin table, given by its index in [`Operator::admins`], for each machine.
     Admin(usize),
 }
@@ -239,7 +281,7 @@ impl Operator {
     /// Parses the invariants, roles, `[workload.operations]` and admin tables of a system file. Their `node` keys are
     /// checked against `nodes`.
     pub fn read(file: &Fields<'_, '_>, nodes: &[Node]) -> Result<Self, PlanError> {
-        let mut operator = Self::default();
+        let mut operator = Self { monitor: Monitor::read(file)?, ..Self::default() };
 
         // A `node` key can name a node table, or a single one of its machines.
         let mut targets: Vec<String> = nodes.iter().map(|node| node.kind.clone()).collect();
@@ -255,7 +297,11 @@ impl Operator {
 
         let reserved: Vec<&str> = targets.iter().map(String::as_str).chain(RELATIVE_TARGETS).collect();
         for spot in named_entries(file, "role", &reserved)? {
-            operator.roles.push((spot.key.to_owned(), String::read(&spot)?));
+            let role = match read_fact_table(&spot)? {
+                Some(fact) => Role::Fact(fact),
+                None => Role::Command(String::read(&spot)?),
+            };
+            operator.roles.push((spot.key.to_owned(), role));
         }
         // Unlike invariants, the remaining tables can also name a role.
         targets.extend(operator.roles.iter().map(|(name, _)| name.clone()));
@@ -280,6 +326,8 @@ impl Operator {
     /// their commands.
     pub fn is_needed(&self) -> bool {
         !(self.roles.is_empty() && self.admins.is_empty() && self.invariants.is_empty() && self.states.is_empty())
+            || self.monitor.is_some()
+            || self.has_generators
     }
 
     /// Parses an `[invariant.NAME]` table, and adds it to `invariants`, to `states`, or to both.
@@ -320,7 +368,7 @@ impl Operator {
 ///
 /// The names appear in plans and in file names, so they are limited to letters, digits, `-` and `_`. They must not be
 /// in `reserved`.
-fn named_entries<'a, 'i>(
+pub(super) fn named_entries<'a, 'i>(
     file: &Fields<'a, 'i>,
     table: &str,
     reserved: &[&str],
@@ -344,7 +392,11 @@ fn named_entries<'a, 'i>(
 
 /// Returns the keys of one `[admin.NAME]` or `[invariant.NAME]` table, and rejects unknown ones. `table` is `admin` or
 /// `invariant`, and `example` is a sample name for the error if the entry is not a table.
-fn entry_fields<'a, 'i>(spot: &Spot<'a, 'i>, table: &str, example: &str) -> Result<Fields<'a, 'i>, PlanError> {
+pub(super) fn entry_fields<'a, 'i>(
+    spot: &Spot<'a, 'i>,
+    table: &str,
+    example: &str,
+) -> Result<Fields<'a, 'i>, PlanError> {
     let fields = spot
         .fields(format!("the {table} `{}`", spot.key))
         .map_err(|_| spot.wrong_type(format!("a table, as in `[{table}.{example}]`")))?;
@@ -423,6 +475,8 @@ fn read_admin(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Res
         changes_state: fields.optional("changes-state")?.unwrap_or(false),
         is_exclusive: fields.optional("exclusive")?.unwrap_or(false),
         atomic: fields.optional("atomic")?,
+        may_refuse: fields.optional("may-refuse")?.unwrap_or(false),
+        keeps_majority: fields.optional("keeps-majority")?.unwrap_or(false),
     })
 }
 
@@ -462,6 +516,7 @@ fn read_procedure_step(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin
         }
         "remember" => (&["node"], |_, _| Ok(ProcedureAction::Remember)),
         "wait" => (&["for"], |fields, _| fields.required("for", Some("for = \"2s\"")).map(ProcedureAction::Wait)),
+        "rest" => (&["for"], |fields, _| fields.required("for", Some("for = \"5s\"")).map(ProcedureAction::Rest)),
         "admin" => (&["node", "name"], read_admin_action),
         other => unreachable!("the table has no step {other}"),
     };
@@ -494,6 +549,7 @@ impl ProcedureAction {
             Self::Wipe { .. } => "wipe",
             Self::Remember => "remember",
             Self::Wait(_) => "wait",
+            Self::Rest(_) => "rest",
             Self::Admin(_) => "admin",
         }
     }

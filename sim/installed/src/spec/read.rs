@@ -23,7 +23,7 @@ use super::{
 use crate::migrate::system_file as old_names;
 
 /// The top-level tables that a system file may contain. Reenact itself adds the last three for a test.
-const TOP_LEVEL_TABLES: [&str; 14] = [
+const TOP_LEVEL_TABLES: [&str; 16] = [
     "node",
     "images",
     "client",
@@ -34,6 +34,8 @@ const TOP_LEVEL_TABLES: [&str; 14] = [
     "role",
     "admin",
     "invariant",
+    "monitor",
+    "scenario",
     "path",
     "shell",
     "baseline",
@@ -160,7 +162,7 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
     // `[workload.operations]` runs on the machine for admin commands, so it needs no client machine.
     let needs_client_machine = workloads::table_names(file)?.iter().any(|name| name != operations::NAME)
         || (test.is_some() && !is_standalone_test);
-    let has_workloads = needs_client_machine || file.spot("workload").is_some();
+    let has_workloads = needs_client_machine || file.spot("workload").or(file.spot("monitor")).is_some();
     let client = match &client_table {
         Some(fields) => client::read(fields, &nodes, has_workloads)?,
         None if needs_client_machine => Client::implied(),
@@ -174,6 +176,9 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
         directory: directory.to_owned(),
         limits: read_limits(run_table.as_ref())?,
         alarms: read_patterns(run_key("alarms"))?,
+        named_scenarios: super::scenarios::read(file, text)?,
+        facts: read_patterns(run_key("facts"))?,
+        crates: read_patterns(run_key("crates"))?.iter().map(|name| name.replace('-', "_")).collect(),
         has_rollback: read_or(run_key("rollback"), true)?,
         is_rolling: read_or(run_key("rolling"), true)?,
         choices: choices::read_variables(file)?,
@@ -211,6 +216,15 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
     if system.client.count > 0 && system.data_nodes().is_empty() {
         let problem = "the client has no machine to ask: all have `stores = \"nothing\"`";
         return Err(client_table.as_ref().unwrap_or(file).error(Problem::Conflict(problem.to_owned())));
+    }
+
+    system.operator.has_generators = system.named_scenarios.iter().any(|scenario| scenario.is_generated);
+    // A role or a `ready` key needs its fact, even if `facts` does not list it.
+    let roles = system.operator.roles.iter().filter_map(|(_, role)| role.fact());
+    for fact in roles.chain(system.nodes.iter().filter_map(|node| node.ready_fact.as_deref())) {
+        if !system.facts.iter().any(|listed| listed == fact) {
+            system.facts.push(fact.to_owned());
+        }
     }
 
     system.workloads = <Installed as Registry>::read(&system, file)?;
@@ -257,7 +271,10 @@ fn read_limits(run: Option<&Fields<'_, '_>>) -> Result<Limits, PlanError> {
     let mut limits = Limits {
         time: read_or(run_key("time"), super::DEFAULT_TIME)?,
         recovery: read_or(run_key("recovery"), Nanos::secs(60))?,
-        faults: Vec::new(),
+        faults: read_list(run_key("faults"), read_fault)?,
+        added_faults: read_list(run_key("with-faults"), read_fault)?,
+        removed_faults: read_list(run_key("without-faults"), read_fault)?,
+        out_max: run_key("at-most-out").map(|spot| u64::read(&spot)).transpose()?,
         disk: DiskModel::Ext4,
         disk_space: read_or(run_key("disk-space"), Size(1 << 30))?,
         log_space: read_or(run_key("log-space"), Size(32 << 20))?,
@@ -267,14 +284,13 @@ fn read_limits(run: Option<&Fields<'_, '_>>) -> Result<Limits, PlanError> {
         let models = choices::one_or_many(spot)?.iter().map(DiskModel::read).collect::<Result<Vec<_>, _>>()?;
         limits.disk = models[0];
     }
-    if let Some(spot) = run_key("faults") {
-        for item in spot.items("a list of steps")? {
-            let (alias, name) = steps::CLEAN_RESTART;
-            let kind = if item.text("") == Ok(alias) { name } else { item.word("kind of step", &steps::kind_names())? };
-            limits.faults.push(kind.to_owned());
-        }
-    }
     Ok(limits)
+}
+
+fn read_fault(item: &Spot<'_, '_>) -> Result<String, PlanError> {
+    let (alias, name) = steps::CLEAN_RESTART;
+    let kind = if item.text("") == Ok(alias) { name } else { item.word("kind of step", &steps::kind_names())? };
+    Ok(kind.to_owned())
 }
 
 /// Parses an entry of the `without` key. Returns `None` if it has no effect.

@@ -17,7 +17,8 @@ use super::{
 impl Setup for SystemFile {
     const KEYS: &'static [&'static str] = &["folder", "system"];
     const KEPT_KNOBS: &'static [&'static str] = &["count-jumps"];
-    const STEPS_WITH_OPTIONAL_EVENT: &'static [&'static str] = &[super::steps::StepKind::Await.as_str()];
+    const STEPS_WITH_OPTIONAL_EVENT: &'static [&'static str] =
+        &[super::steps::StepKind::Await.as_str(), super::steps::StepKind::Forbid.as_str()];
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = &[super::steps::CLEAN_RESTART];
 
     fn migrate(plan: &mut toml::de::DeTable<'_>) {
@@ -35,7 +36,7 @@ impl Setup for SystemFile {
         })
     }
 
-    /// Returns the scenarios that this file adds to `faults`: one for each `[admin.NAME]` table that random plans run,
+    /// Returns the scenarios that this file adds to `faults`: its own, one for each admin table that random plans run,
     /// and `upgrade-rollback` if a node can upgrade.
     fn scenarios(&self) -> Vec<String> {
         let admins = self.operator.admins.iter().filter(|admin| admin.is_in_random_plans);
@@ -43,7 +44,8 @@ impl Setup for SystemFile {
         if self.nodes.iter().any(|node| node.upgrade.is_some()) {
             scenarios.push(operator::UPGRADE_SCENARIO.to_owned());
         }
-        scenarios
+        scenarios.retain(|name| self.named_scenario(name).is_none());
+        self.named_scenarios.iter().map(|scenario| scenario.name.clone()).chain(scenarios).collect()
     }
 
     /// Rejects a plan whose steps name a machine, role, table or call that does not exist.
@@ -57,12 +59,17 @@ impl Setup for SystemFile {
         let operator = &self.operator;
         let mut targets = self.nodes();
         targets.extend(operator.roles.iter().map(|(name, _)| name.clone()));
-        targets.extend([operator::SAME, operator::FAULTED, operator::OTHERS].map(str::to_owned));
+        targets.extend(
+            [operator::SAME, operator::FAULTED, operator::OTHERS, operator::REPORTER, operator::PREVIOUS]
+                .map(str::to_owned),
+        );
         targets.extend(operator::BUSIEST_TARGETS.map(str::to_owned));
         let admin_names: Vec<&str> = operator.admins.iter().map(|admin| admin.name.as_str()).collect();
 
         for step in steps {
-            if let Some(node) = step.spot("node") {
+            let is_negated =
+                |text: &str| text.strip_prefix(operator::NOT).is_some_and(|name| targets.iter().any(|it| it == name));
+            if let Some(node) = step.spot("node").filter(|node| !node.text("").is_ok_and(is_negated)) {
                 node.word("node", &targets)?;
             }
             let Some(kind) = step.spot("do") else { continue };

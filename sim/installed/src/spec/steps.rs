@@ -11,6 +11,9 @@ use super::operations::{Line, Lines};
 /// The alias of the `restart` step, and its name. Event feeds, causes and `known` entries use the name.
 pub const CLEAN_RESTART: (&str, &str) = ("clean-restart", StepKind::Restart.as_str());
 
+/// Unless a step sets it, the argument of an admin command is below this.
+pub const ARGUMENTS: u64 = 100;
+
 harness::closed_list! {
     /// The way in which a `damage` step corrupts a file.
     Damage, "kind of damage", "bit|zeros|garbage" {
@@ -22,7 +25,7 @@ harness::closed_list! {
         Garbage = "garbage",
     }
     /// Selects the network links that an `isolate` step cuts around its target machine.
-    Isolation, "kind of isolation", "alone|with-clients|deaf|mute|one-link" {
+    Isolation, "kind of isolation", "alone|with-clients|deaf|mute|one-link|fully" {
         /// Cuts the links between the target and the other nodes, in both directions.
         Alone = "alone",
         /// Cuts the target off from the other nodes, and cuts the clients off from those nodes too.
@@ -33,6 +36,8 @@ harness::closed_list! {
         Mute = "mute",
         /// Cuts only the links between the target and the busiest other node.
         OneLink = "one-link",
+        /// Cuts the target off from the other nodes and from the clients.
+        Fully = "fully",
     }
     /// The kind of a plan step, which is the value of its `do` key. It mirrors the variants of [`Action`], without
     /// their fields and in the same order.
@@ -72,6 +77,11 @@ harness::closed_list! {
         FailedCall = "failed-call",
         Failpoint = "failpoint",
         NewAddress = "new-address",
+        Start = "start",
+        PauseClients = "pause-clients",
+        Tell = "tell",
+        Expect = "expect",
+        Forbid = "forbid",
     }
 }
 
@@ -80,7 +90,8 @@ impl StepKind {
     /// faults, run checks, or apply operations.
     pub const fn is_passive(self) -> bool {
         use StepKind::*;
-        matches!(self, Mark | Check | Ask | Work | Idle | Heal | Await | Finish) || self.is_state_step()
+        matches!(self, Mark | Check | Ask | Work | Idle | Heal | Await | Finish | PauseClients | Tell | Expect | Forbid)
+            || self.is_state_step()
     }
 
     /// Whether this kind of step belongs to the check that state survives faults: it applies operations from
@@ -255,6 +266,10 @@ harness::actions! {
         name "name": String,
         /// The machine that it works on. By default the first one that the table allows.
         node "node": Option<Target> = None,
+        /// The value of `$ARGUMENT`. By default, the seed picks one below 100.
+        argument "argument": Option<u64> = None,
+        /// Whether later steps wait for the end of its command. The step has no effect if that fails.
+        blocks "blocks": bool = false,
     }
     /// Does nothing. Later steps can be timed relative to this one.
     Mark "mark", r#"{ on = { fact = "log", line = "*snapshot*" }, within = "9s", do = "mark" }"# {}
@@ -339,9 +354,39 @@ harness::actions! {
         /// Whether it gets the address that another machine gave up last, if there is one.
         reuses "reuse": bool = false,
     }
+    /// Starts a program at once. If it is running, it is killed first.
+    Start "start", r#"{ at = "1s", do = "start", node = "server" }"# {
+        /// The machine.
+        node "node": Target,
+        /// The number of the release, counting from 1 for the oldest. By default it stays the same.
+        release "release": Option<u64> = None,
+        /// Whether a running program is stopped cleanly instead.
+        is_clean "clean": bool = false,
+    }
+    /// Pauses the clients, while other steps go on.
+    PauseClients "pause-clients", r#"{ at = "1s", do = "pause-clients", for = "3s" }"# {
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(1),
+    }
+    /// Appends a line to the file in a machine's `$REENACT_INBOX`. When faults end, the run appends `heal`.
+    Tell "tell", r#"{ at = "1s", do = "tell", node = "server", line = "slow-snapshots" }"# {
+        /// The machine.
+        node "node": Target,
+        /// The line.
+        line "line": String,
+    }
+    /// Fails the run unless the awaited event occurs.
+    Expect "expect", r#"{ on = { fact = "event", name = "elected" }, within = "5s", do = "expect" }"# {}
+    /// Fails the run if the awaited event occurs.
+    Forbid "forbid", r#"{ on = { fact = "event", name = "elected" }, within = "5s", do = "forbid" }"# {}
 }
 
 impl Action {
+    /// Returns an `admin` step that later steps do not wait for.
+    pub fn admin(name: impl Into<String>, node: Option<Target>) -> Self {
+        Self::Admin { name: name.into(), node, argument: None, blocks: false }
+    }
+
     /// Returns the operations that an `apply` or `begin` step passes to the `apply` command. Other steps have none.
     pub fn operations(&self) -> &[Line] {
         match self {
@@ -377,6 +422,7 @@ impl Action {
             | Failpoint { node, .. }
             | NewAddress { node, .. }
             | Damage { node, .. }
+            | Start { node, .. }
             | Admin { node: Some(node), .. } => *node = Target::new(machine),
             _ => {}
         }
@@ -427,10 +473,13 @@ impl Action {
             | KillProcess { node, .. }
             | Failpoint { node, .. }
             | NewAddress { node, .. }
+            | Start { node, .. }
+            | Tell { node, .. }
             | Damage { node, .. } => Some(node),
             Admin { node, .. } | Heal { node } | Sweep { node, .. } => node.as_ref(),
             Partition { .. } | Cut { .. } | SlowLink { .. } | Reset { .. } | Forget { .. } | Hold { .. } => None,
             Mark {} | Check { .. } | Work { .. } | Idle { .. } | Await {} | Finish {} => None,
+            PauseClients { .. } | Expect {} | Forbid {} => None,
             Apply { .. } | Begin { .. } | ReadState {} | CompareState {} | FailedCall {} => None,
         }
     }

@@ -76,6 +76,12 @@ terms! {
         Admin "admin" "the admin table `{0}`",
         /// The invariant returned enough output to check this property, such as two numbers for `never-falls`.
         Invariant "invariant" "the invariant `{0}`, as `{1}`",
+        /// The monitor had a result for this invariant, or for this property of `eventually`.
+        Property "property" "the property `{0}`",
+        /// This property of `sometimes` held.
+        Sometimes "sometimes" "the state `{0}`",
+        /// A program reported this entry of `facts`.
+        Fact "fact" "the fact `{0}`",
         /// A step resolved this role to a machine.
         Role "role" "the role `{0}`",
         /// This pattern in a node's `logs` key matched a file.
@@ -142,6 +148,8 @@ terms! {
         NoChange "no-change" "no operation changed the state",
         NoClaim "no-claim" "no machine claimed the role while another one was answering",
         NoEvent "no-event" "it checked no event; compare what it looks for with `replay --log info`",
+        NeverTrue "never-true" "no run reached it",
+        NeverReported "never-reported" "no program reported it; compare its name with the message",
         NeverOn "never-on" "no plan turned it on",
         NeverHit "never-hit"
             "the program never reached it while it was on; check its name, and that `main` keeps a `FailScenario`",
@@ -207,6 +215,8 @@ terms! {
         NoCases "no-cases"
             "individual test cases (Reenact saw only the exit status; point `results` at the JUnit or TAP output)",
         IdleRunner "idle-runner" "the cases of `{0}` (it ran none)",
+        NoProgressCheck "no-progress-check" "progress after the faults, because no property has results that go on",
+        OpenCalls "open-calls" "the replies to calls that never returned; give the client a timeout",
         NoClient "no-client" "the data (the system file has no client)",
         NoOperations "no-operations" "the data (the client prints no operations, so only its own checks count)",
         NoWrites "no-writes" "writes (the client makes none)",

@@ -42,7 +42,7 @@ configs: {config: {content: of the file}}
 x-reenact: {run: {time: 1s, recovery: 2s, faults: []}}
 "#;
 
-/// A line without the differences that docs/compose-reference.md names.
+/// A line without the differences that sim/compose/README.md names.
 fn without_documented(line: &str) -> String {
     match line.split_once(", ") {
         Some((kind, terminal)) if kind.starts_with("descriptor") => format!("{} {terminal}", &kind[..12]),

@@ -28,6 +28,12 @@ pub struct Entry {
 }
 
 impl Cluster {
+    /// Limits counted functions and stalls to these Rust crates, in each file that has any of them.
+    pub fn aim_at_crates(&mut self, crates: &[String]) {
+        self.memory.breakpoints().1.crates = crates.to_vec();
+        self.memory.stall_points().1.crates = crates.to_vec();
+    }
+
     /// Enables function breakpoints on the first `hosts` machines. Call it before their programs start.
     ///
     /// `patterns` match the names of the functions that [`Cluster::await_entry`] can wait for. Other methods take a

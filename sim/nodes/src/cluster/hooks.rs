@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cluster::{Definition, Stop};
+use cluster::{Definition, Stop, definition::Body};
 use env::{BoxFuture, Env, event::Facts};
 use futures::future::{Either, select};
 use harness::{
@@ -24,6 +24,7 @@ use super::{
     Call, Me, assertions, obligations,
     registers::{Client, Workload},
     system::{Declared, installed},
+    traced,
 };
 use crate::{
     Exit, Handle,
@@ -127,11 +128,15 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
                 .start(name, move |handle, env| Client::new(runner.clone(), workload.clone(), handle, env).work());
         };
 
-        let nodes = setup.node_names();
+        let Body::Task(main) = &group.body else { unreachable!("the command line refuses other groups") };
+        let (nodes, has_traced_facts) = (setup.node_names(), self.cluster.has_traced_facts);
         self.runner.start_from(group.place, name, move |handle, env| {
+            if has_traced_facts {
+                traced::watch(&handle, &env);
+            }
             let stop = Arc::new(StopRequest { handle: handle.clone(), is_handled: AtomicBool::new(false) });
             let me = Me::new(handle.name().to_string(), peers.clone(), nodes.clone(), machine.release(), stop.clone());
-            until_stopped(handle, (group.main)(env, me), move || stop.is_handled.load(Relaxed))
+            until_stopped(handle, main(env, me), move || stop.is_handled.load(Relaxed))
         });
     }
 

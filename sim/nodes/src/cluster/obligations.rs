@@ -44,11 +44,12 @@ pub(super) enum Subject {
     Message,
     Role,
     Load,
+    Fact,
 }
 
 impl Subject {
     /// The kind of each subject's terms, the words before its name, and the reason why it is unmet.
-    const TABLE: [(&str, &str, &str); 9] = [
+    const TABLE: [(&str, &str, &str); 10] = [
         ("invariant", "the invariant", "it returned `None` for every event"),
         ("eventually", "the property", "it returned `None` for every event after the faults"),
         ("sometimes", "the state", "no run reached it"),
@@ -58,6 +59,7 @@ impl Subject {
         ("message", "the kind of message", "no frame between two nodes had this kind"),
         ("role", "the role", "no node reported its fact"),
         ("load", "a fault under load in the scenario", "no write was acknowledged before it; wait `on` a fact instead"),
+        ("fact", "the fact", "no process reported it"),
     ];
 
     /// Returns the rows of one obligation. It must be met once `runs_granted` runs like this one have missed it.
@@ -159,6 +161,9 @@ pub(super) fn add_evidence<F: Facts>(
     }
 
     let facts = F::kinds();
+    for (fact, is_met) in facts.iter().zip(&state.past.has_fact).filter(|_| cluster.has_traced_facts) {
+        rows.extend(Subject::Fact.rows(fact.name, *is_met, None));
+    }
     for (fault, past) in ["first", "last"].into_iter().zip(state.before_faults.iter().flatten()) {
         if past.has_write {
             rows.push(Row::Condition(Term::new(WRITE_BEFORE, &[fault])));

@@ -1,5 +1,6 @@
 //! Generates the plans of a declared cluster: random ones, named scenarios, and the recording run.
 
+use cluster::ROLLBACK;
 use env::event::Facts;
 use harness::{
     GenerateOptions, Plan, Seed, Stream,
@@ -17,9 +18,6 @@ use crate::runner::{
     knobs,
     random::{self, Menu, log_uniform, one_of},
 };
-
-/// The word of `Cluster::without` that is no kind of step.
-pub(super) const ROLLBACK: &str = "rollback";
 
 pub(super) fn recording<F: Facts>() -> Plan<Declared<F>> {
     random::recording_plan(Shape::smallest())

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use cluster::registers::Registers;
+use cluster::registers::{DOUBLINGS_MAX, Registers, SLOW_AFTER, SLOW_CALLS_MAX, SLOW_FACTOR};
 use env::{Env, event::Facts};
 use harness::{
     evidence::{Row, Term},
@@ -34,16 +34,6 @@ harness::knobs! {
     /// The share of operations that are writes.
     WRITES "clients.writes": Ratio = Ratio::percent(50), Ratio::ZERO => Ratio::ONE;
 }
-
-/// A call is slow after this time, or after [`SLOW_FACTOR`] times the fastest success if that is longer.
-const SLOW_AFTER: Duration = Duration::from_secs(2);
-const SLOW_FACTOR: u32 = 4;
-
-/// That time doubles for each slow call in a row. During the faults, it does so only this often.
-const DOUBLINGS_MAX: u32 = 3;
-
-/// The most slow calls of one client. Each makes the search for an order more expensive.
-const SLOW_CALLS_MAX: usize = 8;
 
 /// The gap of a run in which a call was cancelled, or was still open at the end.
 const NEVER_RETURNED: &str =

@@ -5,7 +5,7 @@
 
 use std::{any::Any, marker::PhantomData, sync::OnceLock};
 
-use cluster::Definition;
+use cluster::{Definition, mistakes::TABLE_MAX};
 use env::event::Facts;
 use failpoints::Catalog;
 use harness::{
@@ -27,9 +27,6 @@ use super::{
     setup::Shape,
 };
 use crate::runner::{Action, OPERATOR, random};
-
-/// The most invariants, and the most scenarios, that a cluster can have.
-pub(super) const TABLE_MAX: usize = 48;
 
 /// Lists a generic function for each position up to [`TABLE_MAX`], since the harness takes functions, not closures.
 macro_rules! for_each_position {

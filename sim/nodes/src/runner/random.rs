@@ -31,7 +31,7 @@ pub use self::{
 use super::{Action, knobs};
 
 /// The name of the scenario of random plans.
-pub(crate) const SCENARIO: &str = "random";
+pub(crate) const SCENARIO: &str = cluster::RANDOM;
 
 /// The length of the recording run after the system's start. It covers timers of up to half a minute.
 const RECORDING: Nanos = Nanos::secs(32);

@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// The name of the process that sends admin commands, if a system has one. No fault reaches it.
-pub const OPERATOR: &str = "operator";
+pub const OPERATOR: &str = cluster::OPERATOR;
 
 /// How long a process may take to shut down, if the system manages its processes.
 const STOP_LIMIT: Duration = Duration::from_secs(10);

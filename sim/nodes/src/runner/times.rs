@@ -1,5 +1,5 @@
 //! The durations for which the runner waits. They grow with the *pace* of a system: the factor by which it starts more
-//! slowly than the small systems that random plans are tuned for. `docs/your-system.md` lists them.
+//! slowly than the small systems that random plans are tuned for. `docs/cluster.md` lists them.
 
 use std::time::Duration;
 

@@ -6,7 +6,11 @@
 //! `tracing` evaluates a line's arguments only if it is enabled, and they may allocate or have other effects. So the
 //! subscriber can enable all of a node's lines, and drop the unwanted ones later.
 
-use std::cell::Cell;
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    rc::Rc,
+};
 
 use tracing::{
     Dispatch, Event, Metadata, Subscriber, dispatcher,
@@ -34,6 +38,14 @@ const UNWANTED: u64 = 0xfffe << 48;
 
 thread_local! {
     static SPAWNS_OWN_TASK: Cell<bool> = const { Cell::new(false) };
+    static WATCHERS: RefCell<BTreeMap<ProcessId, Watcher>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+type Watcher = Rc<dyn Fn(&Event<'_>)>;
+
+/// Passes all further events of a process to `watcher`, instead of to an earlier one.
+pub(crate) fn watch_events(process: ProcessId, watcher: Watcher) {
+    WATCHERS.with_borrow_mut(|watchers| watchers.insert(process, watcher));
 }
 
 /// Subscribes on this thread until the guard is dropped. Without a `log`, the current subscriber gets the log lines.
@@ -140,10 +152,14 @@ impl Subscriber for TaskSpans {
     }
 
     fn event(&self, event: &Event<'_>) {
+        let process = super::polled().filter(|_| super::is_in_process()).map(|task| task.process);
         outside_process(|| {
             if !self.evaluates_all || self.log.enabled(event.normalized_metadata().as_ref().unwrap_or(event.metadata()))
             {
                 self.log.event(event);
+            }
+            if let Some(watcher) = WATCHERS.with_borrow(|watchers| watchers.get(&process?).cloned()) {
+                watcher(event);
             }
         });
     }

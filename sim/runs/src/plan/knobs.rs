@@ -250,6 +250,11 @@ impl Knobs {
         self.set_row(knob.row, knob, value);
     }
 
+    /// Sets each knob that `other` sets.
+    pub fn set_all(&mut self, other: &Self) {
+        self.set.extend(&other.set);
+    }
+
     fn set_row<T: KnobType>(&mut self, row: usize, knob: Knob<T>, value: T) {
         let KnobSpec { least, most, .. } = *knob.spec();
         let value = match (value.into_value(), least, most) {

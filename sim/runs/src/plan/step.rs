@@ -180,7 +180,7 @@ impl When {
     }
 
     /// Appends the timing keys of a step as TOML, such as `after = 1, wait = "2s"`.
-    fn write(&self, out: &mut String) {
+    pub fn write(&self, out: &mut String) {
         match self {
             Self::At(at) => {
                 out.push_str("at = ");

@@ -63,16 +63,17 @@ fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
 /// Returns the "not tested yet" line, which names the parts of the system file (`obligations`) that no run exercised.
 /// The line begins with the kinds of faults that were injected. It is empty if every part was exercised.
 fn not_tested_line(totals: &Totals, obligations: &[Obligation]) -> String {
-    let unmet: Vec<&Obligation> =
-        obligations.iter().filter(|obligation| obligation.state != ObligationState::Met).collect();
+    // More seeds do not help if a message was renamed, so each fact has a line of its own.
+    let unmet = obligations.iter().filter(|obligation| obligation.state != ObligationState::Met);
+    let (facts, unmet): (Vec<&Obligation>, Vec<_>) = unmet.partition(|obligation| obligation.term.kind() == "fact");
+    let mut text: String = facts.iter().map(|fact| fact.line() + "\n").collect();
     if unmet.is_empty() {
-        return String::new();
+        return text;
     }
 
     let mut faults: Vec<String> = totals.faults.keys().cloned().collect();
     // Leave out faults that tested nothing, such as a full disk that made no call fail.
     faults.retain(|kind| unmet.iter().all(|obligation| obligation.term != Term::new(Term::FAULT, &[kind])));
-    let mut text = String::new();
     if !faults.is_empty() {
         text += &format!("faults injected: {}; ", inline(&faults.join(", ")));
     }

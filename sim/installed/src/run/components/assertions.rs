@@ -140,6 +140,9 @@ impl Assertions {
                     _ => {
                         self.is_set_up |= key == "antithesis_setup";
                         let now_ns = run.now_ns();
+                        if run.record_if_listed(host, now_ns, &key, &value) {
+                            continue;
+                        }
                         run.event_feed.add_sdk_event(host, now_ns, &key, &value);
                         let name = Text::from(display_line(&key));
                         run.record_fact(host, Fact::Event { name, details: format_details(&value) });

@@ -279,7 +279,7 @@ impl Clients {
             Some(Notice::Imported) => client.has_imported = true,
             Some(Notice::Can { .. } | Notice::Serves { .. }) => client.takes_orders = true,
             Some(Notice::Done) => client.unfinished = client.unfinished.saturating_sub(1),
-            Some(Notice::Calls { .. } | Notice::Returns { .. } | Notice::Crashes) => {}
+            Some(Notice::Calls { .. } | Notice::Returns { .. } | Notice::Slow { .. } | Notice::Crashes) => {}
         }
         notice
     }

@@ -34,6 +34,8 @@ pub struct Faults {
     past_holds: BTreeMap<usize, Hold>,
     /// Slows all links down while programs send messages in a tight loop.
     throttle: Throttle,
+    /// The positions of the `disk-fault` steps since all faults last ended.
+    pub disk_fault_steps: Vec<usize>,
     /// The simulated time until which no step may inject a fault.
     suspended_until_ns: u64,
     /// Whether any step of the plan has begun.
@@ -256,6 +258,7 @@ impl Faults {
             self.end(run, position);
         }
         run.cluster.remove_disk_faults();
+        self.disk_fault_steps.clear();
     }
 
     /// Keeps steps from injecting faults for `duration`, for example because a program asked for that. During the fault

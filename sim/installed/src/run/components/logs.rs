@@ -107,6 +107,10 @@ impl Logs {
             return Ok(());
         }
 
+        let alarm = run.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
+        if run.record_if_fact(host, at_ns, line) && alarm.is_none() {
+            return Ok(());
+        }
         run.event_feed.add_log_line(host, at_ns, line);
         failpoints::check_return_is_supported(run, host, line)?;
         if line.contains(READ_ONLY_ERROR) {
@@ -119,7 +123,6 @@ impl Logs {
             self.has_root_complaint |= run.phase() < Phase::Work && log_tail::suggests_root_problem(line);
         }
 
-        let alarm = run.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
         if is_node && calls::names_injected_error(run, host, line) {
             self.injected_error_logged_ns.insert(host, at_ns);
             if alarm.is_some()

@@ -19,9 +19,12 @@ use super::{
 };
 use crate::{
     facts::{Fact, frozen::FrozenText as _},
-    run::state::{CommandError, RunState, Stop},
-    spec::{operator::Command, terms::ExcuseTerm},
+    run::state::{CommandError, NoEffect, RunState, Stop},
+    spec::{operator::Command, steps::ARGUMENTS, terms::ExcuseTerm},
 };
+
+/// A command gets this variable if it mentions it.
+const ARGUMENT: &str = "ARGUMENT";
 
 /// The state of the simulated operator, who carries out admin tasks and checks: the queue of plan steps, the admin
 /// commands that are running, and their results so far.
@@ -41,6 +44,8 @@ pub struct Operator {
     succeeded: BTreeSet<SucceededStep>,
     /// The number of commands that the operator has started. Each one derives its `$SEED` from this count.
     commands_started: u64,
+    /// The `argument` of the latest `admin` step, if it has one.
+    argument: Option<u64>,
 }
 
 /// One execution of a task from the system file's `[admin.NAME]` tables: which task runs, and for which node.
@@ -54,6 +59,8 @@ pub struct AdminInvocation {
     pub is_node_chosen_by_table: bool,
     /// Whether the node was a member at the start, as opposed to a spare that has yet to join.
     pub is_for_member: bool,
+    /// The position of the plan step that ends with the command.
+    pub blocked_step: Option<usize>,
 }
 
 /// An admin command that is running in the background.
@@ -170,15 +177,28 @@ impl Operator {
     /// not start, it counts as failed and is retried later.
     pub fn track_command(
         &mut self,
+        run: &mut RunState<'_>,
         invocation: AdminInvocation,
         program: Result<ProgramId, CommandError>,
         deadline_ns: u64,
     ) {
         match program {
             Ok(program) => self.running.push(RunningCommand { program, invocation, deadline_ns, loss: Loss::Nothing }),
-            Err(_) => {
-                self.failed.insert((invocation.admin, invocation.node), invocation);
-            }
+            Err(error) => self.note_failure(run, invocation, &error),
+        }
+    }
+
+    pub fn set_argument(&mut self, argument: Option<u64>) {
+        self.argument = argument;
+    }
+
+    fn note_failure(&mut self, run: &mut RunState<'_>, invocation: AdminInvocation, error: &CommandError) {
+        let table = &run.system.operator.admins[invocation.admin];
+        if let Some(position) = invocation.blocked_step {
+            run.end_step(position, Err(NoEffect::Refused { admin: table.name.clone(), why: error.to_string() }));
+        }
+        if !table.may_refuse {
+            self.failed.insert((invocation.admin, invocation.node), invocation);
         }
     }
 
@@ -191,7 +211,7 @@ impl Operator {
                 self.running.push(command);
                 continue;
             };
-            let AdminInvocation { admin, node, .. } = command.invocation;
+            let AdminInvocation { admin, node, blocked_step, .. } = command.invocation;
             let name = Text::from(&run.system.operator.admins[admin].name[..]);
             let reports_violation = programs.exit_code(command.program) == Some(VIOLATION_EXIT_CODE);
             let excused_by = if reports_violation { Loss::Writes } else { Loss::Machine };
@@ -202,15 +222,16 @@ impl Operator {
                     let only_step = 1;
                     self.note_success(admin, only_step, node);
                     run.record_fact(node, Fact::AdminEnded { name });
+                    blocked_step.inspect(|position| run.end_step(*position, Ok(Some(node))));
                 }
-                Err(error) if command.loss >= excused_by => {
+                Err(error) if command.loss >= excused_by && blocked_step.is_none() => {
                     run.print_log_line(Some(node), || format!("<`{name}` fails in a loss> {error}"));
                     run.count_excuse(ExcuseTerm::CommandInLoss.with(&[&name]));
                 }
                 Err(error) if reports_violation => return report_violation(run, admin, node, &error),
                 Err(error) => {
                     run.print_log_line(Some(node), || format!("<`{name}` fails> {error}"));
-                    self.failed.insert((admin, node), command.invocation);
+                    self.note_failure(run, command.invocation, &error);
                 }
             }
         }
@@ -249,6 +270,9 @@ impl Operator {
         let others = run.machines.names_of(run.machines.peers(node));
         let variables = [("NODE", run.machine_name(node)), ("OTHERS", others.join(" ")), ("SEED", seed.to_string())];
         program.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+        if command.text.contains(ARGUMENT) {
+            program.environment.push((ARGUMENT.to_owned(), self.argument.unwrap_or(seed % ARGUMENTS).to_string()));
+        }
 
         programs.spawn(run, host, Owner::Harness, &program).map(Ok)
     }

@@ -24,7 +24,7 @@ mod withheld;
 use std::{collections::BTreeSet, process::ExitStatus};
 
 use harness::{
-    event::{Exit, SimulatorEvent, Text},
+    event::{Exit, SimulatorEvent},
     plan::Nanos,
 };
 use machine::{
@@ -41,7 +41,7 @@ pub use self::{
     withheld::ServerFailure,
 };
 use super::{
-    commands, failpoints,
+    commands, failpoints, inbox,
     logs::Logs,
     programs::{Owner, Programs},
 };
@@ -74,6 +74,8 @@ const FIRST_EPHEMERAL_PORT: u16 = 32768;
 /// The servers of all nodes, and what the run knows about their exits and crashes.
 pub struct Servers {
     by_node: Vec<Server>,
+    /// The index of the release that the run began with.
+    first_release: usize,
     /// The machine kinds, such as `db` or `upgraded db`, that have been ready. If such a server fails later, the system
     /// file is not to blame.
     ready_kinds: BTreeSet<String>,
@@ -100,8 +102,8 @@ struct Server {
     started_ns: u64,
     /// Whether the machine has no power.
     is_off: bool,
-    /// Whether the next start runs the release from the node's `upgrade` key.
-    wants_upgrade: bool,
+    /// The index of the release of the next start.
+    release: usize,
     /// Whether a procedure (an admin task with several steps) has stopped the server, so that nothing else may start
     /// it.
     is_held_down: bool,
@@ -159,9 +161,10 @@ impl Server {
 /// The state of each server.
 impl Servers {
     /// Creates the state for `node_count` servers that have not started yet.
-    pub fn new(node_count: usize) -> Self {
+    pub fn new(node_count: usize, first_release: usize) -> Self {
         Self {
-            by_node: (0..node_count).map(|_| Server::default()).collect(),
+            by_node: (0..node_count).map(|_| Server { release: first_release, ..Server::default() }).collect(),
+            first_release,
             ready_kinds: BTreeSet::new(),
             undecided_handler: None,
             withheld: WithheldFailures::default(),
@@ -227,12 +230,17 @@ impl Servers {
 
     /// Whether the next start of the node's server runs the release from its `upgrade` key.
     pub fn wants_upgrade(&self, node: usize) -> bool {
-        self.by_node[node].wants_upgrade
+        self.by_node[node].release != self.first_release
     }
 
     /// Selects the initial or the upgraded release for the next start of the node's server. It does not restart it.
     pub fn choose_release(&mut self, node: usize, is_upgraded: bool) {
-        self.by_node[node].wants_upgrade = is_upgraded;
+        self.set_release(node, self.first_release + usize::from(is_upgraded));
+    }
+
+    /// Selects a release by its index.
+    pub fn set_release(&mut self, node: usize, release: usize) {
+        self.by_node[node].release = release;
     }
 
     /// Returns the simulated time at which the node's server last started.
@@ -263,10 +271,15 @@ impl Servers {
     /// system's first start.
     pub fn shell_program(&self, run: &RunState<'_>, node: usize, command: &str) -> Program {
         let server = &self.by_node[node];
-        let first = if run.phase() == Phase::Start { "yes" } else { "" };
+        let first = if run.phase() == Phase::Start || (run.steps_begin_at_start() && run.start_count(node) == 0) {
+            "yes"
+        } else {
+            ""
+        };
         let mut variables = vec![("FIRST".to_owned(), first.to_owned())];
         variables.extend(server.procedure_variables.iter().flatten().cloned());
-        commands::release_program(&run.machines, node, command, &variables, server.wants_upgrade)
+        variables.extend(inbox::variable(run, node));
+        commands::release_program(&run.machines, node, command, &variables, self.wants_upgrade(node))
     }
 
     /// Powers a node on if necessary, and starts its server with the selected release. This does nothing if the server
@@ -299,11 +312,10 @@ impl Servers {
         server.allowed_exits.note_start(server.started_ns);
 
         let was_upgraded = run.is_upgraded(node);
-        let upgrade_command = if server.wants_upgrade { config.upgrade.as_ref() } else { None };
-        let is_upgraded = upgrade_command.is_some();
-        let mut program = self.shell_program(run, node, upgrade_command.unwrap_or(&config.command));
-        let release = Text::from(if is_upgraded { "the other release" } else { "" });
-        run.record_simulator_event(node, SimulatorEvent::ProcessStarted { release });
+        let (index, command) = config.releases().enumerate().take(server.release + 1).last().expect("it has a command");
+        let is_upgraded = server.release != self.first_release && config.upgrade.is_some();
+        let mut program = self.shell_program(run, node, command);
+        run.record_start(node, index, is_upgraded);
         if was_upgraded != is_upgraded {
             run.record_fact(node, if was_upgraded { Fact::RolledBack {} } else { Fact::Upgraded {} });
         }
@@ -512,6 +524,9 @@ impl Servers {
         }
         if server.program.is_none() {
             return Err(NotReady::Exited);
+        }
+        if let Some(fact) = &run.system.nodes[node].ready_fact {
+            return if run.has_reported_ready(node) { Ok(()) } else { Err(NotReady::MissingFact(fact.clone())) };
         }
         if run.system.nodes[node].ready.is_none()
             && let Some(port) = server.missing_port(&listening)

@@ -85,7 +85,7 @@ fn into_setup_mistake(mut result: Outcome, check: &str, message: String) -> Outc
 /// Returns a plan without faults, whose only step runs the system file's `[admin.NAME]` task `name` for `node`, right
 /// after the first start. It shows whether that task can work at all. Its seed is that of `plan` plus `seed_offset`.
 fn admin_only_plan(plan: &Plan<Installed>, name: &str, node: Option<&String>, seed_offset: u64) -> Plan<Installed> {
-    let action = Action::Admin { name: name.to_owned(), node: node.map(Target::new) };
+    let action = Action::admin(name, node.map(Target::new));
     let steps = vec![Step { when: When::At(Nanos::ZERO), action }];
     let mut knobs = plan.default_knobs();
     knobs.set(knobs::TIME, ADMIN_CONTROL_TIME);

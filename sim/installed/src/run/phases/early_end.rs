@@ -15,6 +15,9 @@ use crate::{
 /// early.
 const POLL_INTERVAL: Nanos = Nanos::millis(500);
 
+/// A fault that outlasts the fault phase by this much is meant to last until the other steps are done.
+const OPEN_ENDED: Nanos = Nanos::secs(3600);
+
 /// Returns the offset at which the last 1% of a fault phase with this `duration` begins, in whole milliseconds. Steps
 /// from then on are *closing steps*: if the phase ends early, they move along with its end.
 pub fn closing_steps_start(duration: Nanos) -> Nanos {
@@ -47,7 +50,8 @@ pub fn steps_outlast_clients(world: &World<'_>) -> bool {
 /// Returns the time at which to call this again, or `u64::MAX` if this run cannot end early.
 pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     let outlasts_clients = steps_outlast_clients(world);
-    let may_end_early = world.clients_take_orders() || world.run().observer.is_some() || outlasts_clients;
+    let is_named = world.system().named_scenario(&world.plan().scenario).is_some();
+    let may_end_early = is_named || world.clients_take_orders() || world.run().observer.is_some() || outlasts_clients;
     let duration_with_overtime = world.run().fault_phase_length();
     let regular_duration = world.system().limits.time;
     // Clients that keep their own schedule work for the entire regular duration.
@@ -59,7 +63,9 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
 
     let now_ns = world.now_ns();
     let began_ns = world.run().faults_began_ns();
-    let closing_ns = began_ns + closing_steps_start(duration_with_overtime).0;
+    // A named scenario has no closing steps, and a long overtime.
+    let closing_ns =
+        began_ns + if is_named { duration_with_overtime } else { closing_steps_start(duration_with_overtime) }.0;
     if !is_only_closing_left(world, now_ns, closing_ns) {
         return world.deadline_after(POLL_INTERVAL);
     }
@@ -88,15 +94,19 @@ fn is_only_closing_left(world: &World<'_>, now_ns: u64, closing_ns: u64) -> bool
     let has_state_invariants = !run.system.operator.states.is_empty();
     let is_skippable = |task: Task| match task {
         Task::QueryInvariant(_) | Task::Halt => true,
-        // Plans without `survives` invariants were saved with a wait for the timeout of each clean stop, even if the
-        // server had already exited. They must keep that timing.
-        Task::StopTimeout(..) => has_state_invariants,
+        // Other plans wait for the timeout of each clean stop, and some saved failures need that time.
+        Task::StopTimeout(..) => {
+            has_state_invariants || run.system.operator.monitor.is_some() || run.system.client.routes
+        }
         _ => false,
     };
+    let never_ns = closing_ns + OPEN_ENDED.0;
     world.operator().is_idle()
         && !world.servers().is_any_stopping()
         && !run.recorder.is_waiting(now_ns)
-        && run.tasks().all(|(at_ns, task)| is_closing_task(task, at_ns, closing_ns) || is_skippable(task))
+        && run
+            .tasks()
+            .all(|(at_ns, task)| is_closing_task(task, at_ns, closing_ns) || is_skippable(task) || at_ns > never_ns)
 }
 
 /// Whether a task that is due at `at_ns` moves earlier if the fault phase is shortened. That holds for the plan steps

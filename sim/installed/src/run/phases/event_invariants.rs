@@ -51,7 +51,7 @@ pub fn check_all(world: &mut World<'_>, events: &[FeedEvent]) -> Result<(), Stop
     fs::create_dir_all(directory)
         .and_then(|()| fs::write(directory.join(PYTHON_MODULE_FILE), FULL_PYTHON_MODULE))
         .or_else(|error| fail("files", format!("cannot write the module for Python: {error}")))?;
-    let input = event_feed::to_json_lines(events, world.machines().names(), world.run().faults_began_ns());
+    let input = event_feed::to_json_lines(events, 1, world.machines().names(), world.run().faults_began_ns());
 
     let mut result = Ok(());
     for invariant in invariants {

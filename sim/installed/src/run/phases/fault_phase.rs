@@ -15,9 +15,9 @@ use crate::{
     facts::Fact,
     run::{
         components::{disks::PreparedDisks, operator::AdminInvocation, pairs::Activity},
-        state::{NoEffect, Phase, RunState, Stop},
+        state::{NoEffect, Phase, Stop},
         world::{
-            World,
+            World, outages,
             steps::begin_step,
             targets::resolve_targets,
             workload::{Notification, Stage},
@@ -77,8 +77,9 @@ fn execute_queued_step(world: &mut World<'_>, disks: &PreparedDisks, position: u
             return Ok(());
         }
     }
-    if let Action::Admin { name, node } = &world.plan().steps[position].action {
-        return execute_admin_step(world, disks, position, name, node.as_ref());
+    if let Action::Admin { name, node, argument, blocks } = &world.plan().steps[position].action {
+        world.operator_mut().set_argument(*argument);
+        return execute_admin_step(world, disks, position, name, node.as_ref(), *blocks);
     }
 
     let callbacks = AdminCallbacks {
@@ -99,6 +100,7 @@ fn execute_admin_step(
     position: usize,
     table_name: &str,
     step_target: Option<&Target>,
+    blocks: bool,
 ) -> Result<(), Stop> {
     let tables = &world.system().operator.admins;
     let table_index = tables.iter().position(|table| table.name == table_name).expect("the parser knows the name");
@@ -123,9 +125,12 @@ fn execute_admin_step(
         return Ok(());
     }
 
-    // The step ends right away, so later steps are timed from the start of the command or procedure.
+    // Unless the step blocks, later steps are timed from the start of the command or procedure.
     begin_step(world, position);
-    world.end_step(position, nodes.clone().map(|nodes| Some(nodes[0])));
+    let mut blocked_step = (blocks && table.is_command && nodes.is_ok()).then_some(position);
+    if blocked_step.is_none() {
+        world.end_step(position, nodes.clone().map(|nodes| Some(nodes[0])));
+    }
     for node in nodes.unwrap_or_default() {
         world.record_fact(node, Fact::AdminBegan { name: Text::from(table_name) });
         world.note_activity(Activity::Admin(table_index));
@@ -135,6 +140,7 @@ fn execute_admin_step(
             node,
             is_node_chosen_by_table: step_target.is_none(),
             is_for_member: !world.machines().is_absent(node),
+            blocked_step: blocked_step.take(),
         };
         match &table.steps[0].action {
             ProcedureAction::Run(command) if table.is_command => {
@@ -173,7 +179,7 @@ fn select_nodes(
     let count = if table.is_command && !table.is_exclusive { candidates.len() } else { 1 };
     let (mut nodes, mut refusal) = (Vec::new(), None);
     for &node in &candidates[..count] {
-        let outcome = match check_preconditions(world.run(), table, node) {
+        let outcome = match check_preconditions(world, table, node) {
             Ok(()) => reruns::check_before_step(world, Rerun { admin, node, is_at_rest: false })?,
             refused => refused,
         };
@@ -208,18 +214,27 @@ fn start_background_command(
 
     world.notify_workloads(Notification::Admin(table));
     let program = world.start_admin_command(invocation.admin, command, invocation.node)?;
-    world.operator_mut().track_command(invocation, program, deadline_ns);
+    world.track_command(invocation, program, deadline_ns);
     Ok(())
 }
 
 /// Checks that the command or procedure of an `[admin.NAME]` table can run on `node`. The node must be a member or a
 /// spare, and the system must have as many members as the table requires. The error says why the step is skipped.
-fn check_preconditions(run: &RunState<'_>, table: &Admin, node: usize) -> Result<(), NoEffect> {
+fn check_preconditions(world: &World<'_>, table: &Admin, node: usize) -> Result<(), NoEffect> {
+    let run = world.run();
     if run.machines.is_absent(node) && !run.system.nodes[node].is_spare {
         return Err(NoEffect::MachineLost { machine: run.machine_name(node) });
     }
     if (run.machines.members().len() as u64) < table.machines_min {
         return Err(NoEffect::TooFewMembers { admin: table.name.clone(), needed: table.machines_min });
+    }
+    if table.keeps_majority {
+        let kind = &run.system.nodes[node].kind;
+        let all = run.system.members().filter(|other| run.system.nodes[*other].kind == *kind).count();
+        if 2 * run.machines.peers(node).len() <= all {
+            return Err(NoEffect::NoMajority { kind: kind.clone() });
+        }
+        outages::admit_victims(world, &[node])?;
     }
     Ok(())
 }
@@ -244,7 +259,7 @@ pub fn retry_failed_commands(world: &mut World<'_>, disks: &PreparedDisks) -> Re
     for invocation in failed {
         let table = &tables[invocation.admin];
         let has_left = invocation.is_for_member && world.machines().is_absent(invocation.node);
-        if !has_left && check_preconditions(world.run(), table, invocation.node).is_ok() {
+        if !has_left && check_preconditions(world, table, invocation.node).is_ok() {
             if is_at_rest {
                 invariants::compare_before_retry(world, table)?;
             }

@@ -298,8 +298,32 @@ fn apply_action(
             procedure.losses.remembered = Some(RetainedData { keys, reads, ..RetainedData::default() });
         }
         ProcedureAction::Wait(duration) => world.run_for(*duration)?,
+        ProcedureAction::Rest(duration) => rest(world, procedure, *duration)?,
         ProcedureAction::Admin(table_index) => call_nested_table(world, procedure, *table_index, nodes)?,
     }
+    Ok(())
+}
+
+/// Lets the replicas catch up, without faults and without new writes.
+fn rest(world: &mut World<'_>, procedure: &Procedure<'_>, duration: Nanos) -> Result<(), Stop> {
+    // Each attempt renews both, because a server may take long to become ready.
+    let calm = |world: &mut World<'_>, time| {
+        world.suspend_faults(time);
+        if world.phase() == Phase::Work {
+            world.keep_clients_paused_for(time);
+        }
+    };
+    for node in world.machines().members() {
+        retry_step(world, procedure, node, |world| {
+            calm(world, duration);
+            Ok(check_ready(world, node)?.map_err(|reason| world.logs().with_log_tail(node, reason)))
+        })?;
+    }
+    // The next step must come before the first new write or fault.
+    calm(world, Nanos(duration.0 + 1));
+    world.set_clients_paused(true);
+    world.run_for(duration)?;
+    world.set_clients_paused(false);
     Ok(())
 }
 

@@ -99,6 +99,8 @@ enum DependencyError {
 
 /// Starts all servers for the first time, waits until they are ready, and sets up the client machines. The run then
 /// enters its trial, the fault-free phase in which each client operation must succeed once.
+///
+/// If the steps begin with the start, this only prepares the machines.
 pub fn start_all(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Stop> {
     write_support_files()?;
     let members: Vec<usize> = world.machines().members();
@@ -106,6 +108,13 @@ pub fn start_all(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Sto
         world.power_off_spare(spare)?;
     }
     require_release_directories(world, members[0])?;
+    if world.run().steps_begin_at_start() {
+        for &node in &members {
+            prepare_node(world, disks, node)?.or_else(|error| fail("node-setup", error.to_string()))?;
+        }
+        world.begin_trial();
+        return prepare_clients(world);
+    }
     start_in_dependency_order(world, disks)?;
 
     let deadline_ns = world.deadline_after(world.system().limits.recovery);
@@ -125,7 +134,10 @@ pub fn start_all(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Sto
     for node in world.machines().nodes() {
         world.report_early_crash(node);
     }
+    prepare_clients(world)
+}
 
+fn prepare_clients(world: &mut World<'_>) -> Result<(), Stop> {
     // The machine for admin commands, if there is one, directly follows the client machines, and has the same user.
     let client = &world.system().client;
     let machine_count = client.count as usize + usize::from(world.machines().has_operator());
@@ -441,7 +453,8 @@ pub fn are_all_ready(world: &mut World<'_>, comparisons: &mut PendingComparisons
 /// Stops the run unless each role, such as `leader`, resolves to a node before the first fault. Steps that target the
 /// role would otherwise test nothing.
 pub fn require_roles(world: &mut World<'_>) -> Result<(), Stop> {
-    for (name, _) in &world.system().operator.roles {
+    // A fact may need a fault first, so its absence is only a gap.
+    for (name, _) in world.system().operator.roles.iter().filter(|(_, role)| role.fact().is_none()) {
         if let Err(error) = world.retry(|world, _| resolve_role(world, name))? {
             return fail("role-works", format!("although no fault occurred, {error}"));
         }

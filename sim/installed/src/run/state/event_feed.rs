@@ -1,4 +1,4 @@
-//! Collects the events that invariants with `property = "events"` read after the run.
+//! Collects the events that invariants with `property = "events"` read after the run, and those of the monitor.
 //!
 //! The recorder's events would not do: they cut long lines and details short, and lack the faults.
 
@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     facts::Fact,
     runners::without_colours,
-    spec::{Installed, steps::Action},
+    spec::{Installed, operator::Operator, steps::Action},
 };
 
 /// The events of a run so far. It stays empty unless an invariant needs them.
@@ -18,6 +18,10 @@ use crate::{
 pub struct EventFeed {
     events: Vec<FeedEvent>,
     is_open: bool,
+    skips_log: bool,
+    /// Whether it has all of the simulator's events, with their fields.
+    is_for_monitor: bool,
+    has_files: bool,
 }
 
 pub struct FeedEvent {
@@ -34,8 +38,20 @@ pub struct FeedEvent {
 }
 
 impl EventFeed {
-    pub fn new(is_needed: bool) -> Self {
-        Self { events: Vec::new(), is_open: is_needed }
+    pub fn for_system(operator: &Operator) -> Self {
+        let (monitor, has_invariants) = (operator.monitor.as_ref(), !operator.event_invariants.is_empty());
+        Self {
+            events: Vec::new(),
+            is_open: has_invariants || monitor.is_some(),
+            skips_log: !has_invariants && monitor.is_some_and(|monitor| !monitor.reads_log),
+            is_for_monitor: monitor.is_some(),
+            has_files: monitor.is_some_and(|monitor| monitor.reads_files),
+        }
+    }
+
+    /// Returns the events in the order in which the run learned of them.
+    pub fn events(&self) -> &[FeedEvent] {
+        &self.events
     }
 
     pub fn is_open(&self) -> bool {
@@ -44,7 +60,7 @@ impl EventFeed {
 
     /// Adds a log line. The fields of a JSON line include those that `tracing` nests under `fields`.
     pub fn add_log_line(&mut self, host: usize, at_ns: u64, line: &str) {
-        if !self.is_open {
+        if !self.is_open || self.skips_log {
             return;
         }
         let text = without_colours(line);
@@ -75,6 +91,12 @@ impl EventFeed {
             return;
         }
         match body {
+            Body::Simulator(event) if self.is_for_monitor => {
+                if self.has_files || event.path("path").or(event.path("to")).is_none() {
+                    let host = (!matches!(event, Healed {})).then_some(host);
+                    self.add(host, at_ns, event.name(), event.in_words().unwrap_or_default(), &json!(event));
+                }
+            }
             Body::Simulator(event @ (ProcessStarted { .. } | ProcessExited { .. } | DiskWiped {} | Healed {})) => {
                 let host = (!matches!(event, Healed {})).then_some(host);
                 self.add(host, at_ns, event.name(), event.in_words().unwrap_or_default(), &json!({}));
@@ -164,6 +186,11 @@ fn quote_special_numbers(mut rest: &str) -> String {
 }
 
 impl FeedEvent {
+    /// Whether a program did this, unlike a start or a fault.
+    pub fn is_from_program(&self) -> bool {
+        matches!(self.kind, "event" | "log" | "dir-synced") || self.kind.starts_with("file-")
+    }
+
     /// Whether this is a log line that looks like JSON, but has no fields because it is invalid.
     pub fn is_invalid_json(&self) -> bool {
         self.fields == "null"
@@ -181,11 +208,11 @@ impl FeedEvent {
     }
 }
 
-/// Writes events as JSON lines, numbered from 1. Their times count from `began_ns`, as in plans.
-pub fn to_json_lines(events: &[FeedEvent], machine_names: &[String], began_ns: u64) -> String {
+/// Writes events as JSON lines, numbered from `first`. Their times count from `began_ns`.
+pub fn to_json_lines(events: &[FeedEvent], first: usize, machine_names: &[String], began_ns: u64) -> String {
     let machines: Vec<String> = machine_names.iter().map(|name| Value::from(name.as_str()).to_string()).collect();
     let mut lines = String::new();
-    for (number, FeedEvent { at_ns, host, kind, text, fields, .. }) in (1_u64..).zip(events) {
+    for (number, FeedEvent { at_ns, host, kind, text, fields, .. }) in (first..).zip(events) {
         let time = (*at_ns as f64 - began_ns as f64) / 1e9;
         let machine = host.map_or("null", |host| &machines[host]);
         let text = Value::from(text.as_str());
@@ -209,7 +236,7 @@ mod tests {
             (r#"{"a": "in the middle"#, "null"),
             (r#"{"a": "at the end"#, "{}"),
         ];
-        let mut feed = super::EventFeed::new(true);
+        let mut feed = super::EventFeed { is_open: true, ..Default::default() };
         for (line, _) in lines {
             feed.add_log_line(0, 0, line);
         }

@@ -28,13 +28,19 @@ impl RunState<'_> {
         self.record(host, now_ns, Body::Node(fact));
     }
 
+    /// Records the start of a node's server in the release with this index.
+    pub fn record_start(&mut self, node: usize, release: usize, is_upgraded: bool) {
+        self.starts[node] = Starts { count: self.start_count(node) + 1, is_upgraded, ..Starts::default() };
+        let release = match self.system.nodes[node].earlier_releases {
+            Some(_) => format!("release {}", release + 1),
+            None if is_upgraded => "the other release".to_owned(),
+            None => String::new(),
+        };
+        self.record_simulator_event(node, SimulatorEvent::ProcessStarted { release: release.into() });
+    }
+
     /// Records an event that the simulator observed on a node just now, such as a process start or a file operation.
     pub fn record_simulator_event(&mut self, node: usize, event: SimulatorEvent) {
-        if let SimulatorEvent::ProcessStarted { release } = &event {
-            // The initial release has no name.
-            self.starts[node] =
-                Starts { count: self.start_count(node) + 1, is_upgraded: !release.is_empty(), ..Starts::default() };
-        }
         let now_ns = self.now_ns();
         self.record(node, now_ns, Body::Simulator(event));
     }
@@ -74,6 +80,7 @@ impl RunState<'_> {
         if !is_operation {
             for position in self.due_steps.lock().iter() {
                 self.step_hosts.entry(*position).or_insert(host);
+                self.reporters.entry(*position).or_insert(host);
             }
         }
     }

@@ -15,6 +15,14 @@ pub enum NoEffect {
     #[error("{machine} was down")]
     MachineDown { machine: String },
 
+    #[error("more than {out_max} of `{kind}` would be out, which `at-most-out` forbids")]
+    TooManyOut { kind: String, out_max: u64 },
+    #[error("it would leave no majority of `{kind}`")]
+    NoMajority { kind: String },
+    /// The command of a step with `blocks`.
+    #[error("`{admin}` failed: {why}")]
+    Refused { admin: String, why: String },
+
     // Finding the machine that a step targets.
     /// The step picks a node by its rank in network traffic, but too few nodes are running to fill that rank.
     #[error("too many machines were down at that time")]

@@ -2,7 +2,7 @@
 
 use harness::plan::{On, When};
 
-use crate::spec::{faults::LINK_FAULTS, steps::Action};
+use crate::spec::{faults::LINK_FAULTS, knobs, steps::Action};
 
 use super::{NoEffect, RunState, StepTiming, Task};
 
@@ -23,6 +23,16 @@ impl RunState<'_> {
     pub fn affected_node(&self, position: usize) -> Option<usize> {
         // A fact can also happen on a client's machine, which is not a node.
         self.step_hosts.get(&position).copied().filter(|host| *host < self.starts.len())
+    }
+
+    /// Returns the node whose event made the step at `position` due.
+    pub fn reporter(&self, position: usize) -> Option<usize> {
+        self.reporters.get(&position).copied().filter(|host| *host < self.starts.len())
+    }
+
+    /// Whether the plan's steps begin with the first start of the servers. A client's `setup` needs them before.
+    pub fn steps_begin_at_start(&self) -> bool {
+        self.plan.knobs.get(knobs::FROM_START) && self.system.client.setup.is_none()
     }
 
     /// Returns the position of the step that must finish before the step at `position` begins to wait, if any.
@@ -93,11 +103,11 @@ impl RunState<'_> {
         }
     }
 
-    /// Schedules the timeout of each `await` step that begins to wait now: after the step with the 1-based number
-    /// `after`, or, with `None`, at the start of the fault phase.
+    /// Schedules the timeout of each `await`, `expect` and `forbid` that begins to wait now: after the step with the
+    /// 1-based number `after`, or, with `None`, at the start of the fault phase.
     pub(super) fn schedule_await_timeouts(&mut self, after: Option<u64>) {
         for (position, step) in self.plan.steps.iter().enumerate() {
-            if let (When::On(on), Action::Await {}) = (&step.when, &step.action)
+            if let (When::On(on), Action::Await {} | Action::Expect {} | Action::Forbid {}) = (&step.when, &step.action)
                 && on.after == after
             {
                 self.schedule(on.within, Task::AwaitTimeout(position));

@@ -83,7 +83,7 @@ pub(in crate::run) fn private_stall_points(
 }
 
 /// Returns the response and the raw bytes of a test's recording run. The processes of a command share one such run.
-pub(super) fn record_once<T: Serialize + DeserializeOwned>(
+pub(in crate::run) fn record_once<T: Serialize + DeserializeOwned>(
     recording: &Plan<Installed>,
     purpose: Purpose,
     as_ordinary_user: bool,

@@ -127,6 +127,7 @@ impl Workload for KeysWorkload {
                 read_back::check_sharded_reads(world)?;
                 last_calls::check_remaining_operations(world)?;
             }
+            Stage::MoreWork => last_calls::write_each_key(world)?,
             Stage::Sufficiency => {
                 sufficiency::check_sufficient(world)?;
                 sufficiency::record_gaps(world);

@@ -22,6 +22,7 @@ use crate::{
             admin_attempts::Attempt,
             delays,
             disks::{self, PreparedDisks},
+            operator::AdminInvocation,
             pairs::Activity,
             programs::Owner,
             servers::NotReady,
@@ -252,6 +253,16 @@ impl World<'_> {
         Ok(started)
     }
 
+    /// Lets the event loop collect the result of an admin command.
+    pub fn track_command(
+        &mut self,
+        invocation: AdminInvocation,
+        program: Result<ProgramId, CommandError>,
+        deadline_ns: u64,
+    ) {
+        self.operator.track_command(&mut self.run, invocation, program, deadline_ns);
+    }
+
     /// Returns the executions of admin commands whose work a fault may have damaged.
     pub fn suspect_admin_attempts(&self) -> Vec<Attempt> {
         self.admin_attempts.suspects(&self.servers)
@@ -301,7 +312,8 @@ impl World<'_> {
 
     /// Pauses or resumes all client machines. Resuming has no effect while a workload needs the clients to stay paused.
     pub fn set_clients_paused(&mut self, are_paused: bool) {
-        let are_paused = are_paused || self.must_pause_clients();
+        let is_ordered = self.run.phase() == Phase::Work && self.run.now_ns() < self.clients_paused_until_ns;
+        let are_paused = are_paused || is_ordered || self.must_pause_clients();
         for host in self.run.machines.client(0)..self.run.machines.operator() {
             self.run.cluster.pause(host as HostId, are_paused);
         }

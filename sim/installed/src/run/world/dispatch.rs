@@ -45,9 +45,12 @@ const STDERR: usize = 1;
 pub fn subscribe(run: &mut RunState<'_>) {
     let now_ns = run.cluster.now_ns();
     let mut watched = Watched { output: run.watches_all_output, ..Watched::default() };
+    watched.files = run.system.operator.monitor.as_ref().is_some_and(|monitor| monitor.reads_files);
+    let has_facts = !run.system.facts.is_empty();
     if run.phase() == Phase::Work {
         run.recorder.for_each_awaited_fact(now_ns, |fact| match fact {
             "log" => watched.output = true,
+            "event" if has_facts => watched.output = true,
             FILE_WRITTEN => watched.writes = true,
             MESSAGE_SENT | MESSAGE_RECEIVED => watched.messages = true,
             _ => watched.files |= FILE_OPERATION_FACTS.contains(&fact),
@@ -99,6 +102,9 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     world.admin_attempts.poll(&mut world.run, &world.programs, &world.servers, &world.faults);
     for admin in world.operator.collect_results(&mut world.run, &mut world.programs)? {
         world.note_finished_admin(admin);
+    }
+    for workload in world.workloads() {
+        workload.poll(world)?;
     }
     let (queries, mut context) = world.queries_with_context();
     queries.collect_results(&mut context)

@@ -117,6 +117,12 @@ impl World<'_> {
         self.run.schedule(duration, Task::ResumeClients);
     }
 
+    /// Pauses the clients for `duration`, even if a procedure or another step would resume them.
+    pub fn keep_clients_paused_for(&mut self, duration: Nanos) {
+        self.clients_paused_until_ns = self.clients_paused_until_ns.max(self.run.deadline_after(duration));
+        self.pause_clients_for(duration);
+    }
+
     /// Cancels the scheduled starts of one node's server.
     pub fn cancel_start(&mut self, node: usize) {
         self.run.cancel_tasks(|task| task == Task::StartServer(node));

@@ -14,13 +14,17 @@ use machine::{
     kernel::fault::{Effect, Fault},
 };
 
-use super::{WHOLE_SYSTEM, World, damage::corrupt_file, failpoints, targets::resolve_target, workload::Notification};
+use super::{
+    WHOLE_SYSTEM, World, damage::corrupt_file, expectations, failpoints, outages, targets::resolve_target,
+    workload::Notification,
+};
 use crate::{
     facts::Fact,
     run::{
         components::{
             delays,
             faults::{ActiveFault, Hold, LinkQuality},
+            inbox,
             pairs::Activity,
         },
         state::{NoEffect, Phase, RunState, Stop, Task},
@@ -74,7 +78,10 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
             Ok(Some(node)) if action.target().is_some() && world.run.machines.is_absent(node) => {
                 Err(NoEffect::MachineAbsent { machine: world.run.machine_name(node) })
             }
-            Ok(node) => apply_action(world, position, action, node.unwrap_or(0))?.map(|()| node),
+            Ok(node) => match outages::admit(world, action, node) {
+                Ok(()) => apply_action(world, position, action, node.unwrap_or(0))?.map(|()| node),
+                Err(reason) => Err(reason),
+            },
             Err(reason) => Err(reason),
         }
     };
@@ -94,17 +101,6 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     }
     world.run.end_step(position, outcome);
     Ok(())
-}
-
-/// Handles an `await` step whose event did not occur in time. The step becomes due anyway, so that later steps run.
-///
-/// The step is recorded as having had no effect. If a saved failure depended on that event, a regression test can then
-/// tell that its pass proves nothing.
-pub fn time_out_await(run: &RunState<'_>, position: usize) {
-    if let When::On(on) = &run.plan.steps[position].when {
-        run.recorder.step_did_nothing(position, format!("`{}` did not come within {}", on.fact, on.within));
-    }
-    run.recorder.step_is_due(position);
 }
 
 /// Cancels the timeout of an `await` step that has become due. Returns the node that the following step targets if it
@@ -162,6 +158,7 @@ pub fn end_fault_phase(world: &mut World<'_>) -> Result<(), Stop> {
     }
 
     for node in world.run.machines.nodes() {
+        inbox::append(&world.run, node, inbox::HEAL)?;
         world.start_server(node)?;
     }
     world.run.record_simulator_event(WHOLE_SYSTEM, SimulatorEvent::Healed {});
@@ -175,6 +172,11 @@ fn heal_all(world: &mut World<'_>) -> Result<(), Stop> {
     world.run.cancel_tasks(|task| matches!(task, Task::EndFault(_) | Task::StartServer(_)));
     world.servers.cancel_downtimes();
     world.faults.end_all(&mut world.run);
+    world.run.machines.nodes().try_for_each(|node| inbox::append(&world.run, node, inbox::HEAL))?;
+    if std::mem::take(&mut world.clients_paused_until_ns) > world.run.now_ns() {
+        world.run.cancel_tasks(|task| task == Task::ResumeClients);
+        world.run.schedule(Nanos::ZERO, Task::ResumeClients);
+    }
 
     for node in down_nodes {
         world.start_server(node)?;
@@ -294,6 +296,7 @@ fn apply_action(
                 DiskFault::SyncEio => Effect::SyncFails,
                 DiskFault::Stall => Effect::SyncStalls,
             };
+            world.faults.disk_fault_steps.push(position);
             return Ok(inject_disk_fault(&mut world.run, node, effect, *skip, *count).map(drop));
         }
         Action::DiskFull { lasting, .. } => {
@@ -348,6 +351,10 @@ fn apply_action(
             let only_node = named_node.is_some().then_some(node);
             return Ok(world.sweep.save_snapshot(&mut world.run, &world.servers, *states, only_node));
         }
+        Action::Start { release, is_clean, .. } => start_anew(world, node, *release, *is_clean)?,
+        Action::PauseClients { lasting } => world.keep_clients_paused_for(*lasting),
+        Action::Tell { line, .. } => inbox::append(&world.run, node, line)?,
+        Action::Expect {} | Action::Forbid {} => expectations::decide(&mut world.run, position),
         Action::Mark {} | Action::Await {} => {}
         Action::Admin { .. }
         | Action::Check { .. }
@@ -359,6 +366,22 @@ fn apply_action(
         | Action::CompareState {} => unreachable!("the operator takes this step"),
     }
     Ok(Ok(()))
+}
+
+/// Executes a `start` step. `release` counts from 1.
+fn start_anew(world: &mut World<'_>, node: usize, release: Option<u64>, is_clean: bool) -> Result<(), Stop> {
+    if let Some(number) = release {
+        world.servers.set_release(node, number.saturating_sub(1) as usize);
+        world.note_activity(Activity::Upgrade);
+    }
+    if is_clean && world.stop_server(node, Nanos::ZERO) {
+        return Ok(());
+    }
+    if world.servers.is_running(node) {
+        world.kill_server(node)?;
+    }
+    world.cancel_start(node);
+    world.start_server(node)
 }
 
 /// Returns the index of the machine that a network fault names.
@@ -393,7 +416,7 @@ fn cut_power(
 /// why there was nothing to switch.
 fn switch_release(world: &mut World<'_>, node: usize, is_upgrade: bool) -> Result<(), NoEffect> {
     let system = world.run.system;
-    if system.nodes[node].upgrade.is_none() {
+    if system.nodes[node].upgrade.is_none() || world.run.machines.first_release() + 1 == system.release_count() {
         return Err(NoEffect::NoOtherRelease { machine: world.run.machine_name(node) });
     }
     if world.servers.wants_upgrade(node) == is_upgrade {
@@ -438,6 +461,9 @@ fn isolation_links(world: &World<'_>, node: usize, isolation: Isolation) -> Vec<
     if isolation == Isolation::OneLink {
         outside = world.traffic.busiest_first(&world.run, outside);
         outside.truncate(1);
+    }
+    if isolation == Isolation::Fully {
+        outside.extend(machines.client(0)..machines.names().len());
     }
     let mut inside = Vec::new();
     if isolation == Isolation::WithClients {

@@ -4,7 +4,7 @@
 //! traffic, `same` for the node of the preceding step or event, or `faulted` and `others` for the node of the last
 //! fault and its peers.
 
-use harness::plan::Nanos;
+use harness::plan::{Nanos, When};
 
 use super::{FIRST_CLIENT, World};
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     },
     spec::{
         obligations::ObligationKind,
-        operator::{BUSIEST_TARGETS, FAULTED, OTHERS, SAME},
+        operator::{BUSIEST_TARGETS, FAULTED, NOT, OTHERS, PREVIOUS, REPORTER, Role, SAME},
         steps::StepKind,
     },
 };
@@ -54,11 +54,28 @@ pub fn resolve_target(world: &mut World<'_>, position: usize, name: &str) -> Res
         let earlier_node = world.run.implied_node(position).filter(|node| !world.run.system.nodes[*node].is_kept_up);
         return Ok(earlier_node.ok_or(NoEffect::NoEarlierMachine));
     }
+    if let Some(name) = name.strip_prefix(NOT) {
+        return Ok(resolve_target(world, position, name)?.and_then(|node| next_running_peer(world, node)));
+    }
+    let run = &world.run;
+    let mut chain = std::iter::successors(Some(position), |step| run.preceding_step(*step));
     match name {
+        REPORTER if !is_role => {
+            let waiting = chain.find(|step| matches!(run.plan.steps[*step].when, When::On(_)));
+            Ok(waiting.and_then(|step| run.reporter(step)).ok_or(NoEffect::NoEarlierMachine))
+        }
+        PREVIOUS if !is_role => {
+            Ok(chain.skip(1).find_map(|step| run.target_node(step)).ok_or(NoEffect::NoEarlierMachine))
+        }
         FAULTED if !is_role => Ok(faulted_node(&world.run, position).and_then(|node| member(&world.run, node))),
         OTHERS if !is_role => Ok(peers_of_faulted(&world.run, position).map(|peers| peers[0])),
         _ => Ok(resolve_role(world, name)?.map_err(NoEffect::Role)),
     }
+}
+
+fn next_running_peer(world: &World<'_>, node: usize) -> Result<usize, NoEffect> {
+    let peers = world.run.machines.peers(node).into_iter().filter(|peer| world.servers.is_running(*peer));
+    peers.min_by_key(|peer| (*peer < node, *peer)).ok_or(NoEffect::TooFewMachinesUp)
 }
 
 /// Whether the system file has a machine or a role with this name, which then takes precedence over a keyword.
@@ -108,25 +125,31 @@ fn replacement_node(run: &RunState<'_>, position: usize, node: usize) -> Option<
     data_nodes.into_iter().cycle().nth(original_rank)
 }
 
-/// Finds the node that currently has a role, such as `leader`. It runs the user's command for that role on the machine
-/// for admin commands, and returns the node whose name the command prints.
+/// Finds the node that currently has a role, such as `leader`.
 pub fn resolve_role(world: &mut World<'_>, name: &str) -> Result<Result<usize, RoleError>, Stop> {
-    let (_, command) = world.run.system.operator.roles.iter().find(|(role, _)| role == name).expect("a role");
-    let program = client_shell_program(&world.run.machines, command, FIRST_CLIENT);
-    let output = match world.run_command(world.run.machines.operator(), &program, ROLE_COMMAND_TIMEOUT)? {
-        Ok(output) => output,
-        Err(source) => return Ok(Err(RoleError::CommandFailed { role: name.to_owned(), source })),
+    let (_, role) = world.run.system.operator.roles.iter().find(|(role, _)| role == name).expect("a role");
+    let found = match role {
+        Role::Command(command) => ask_for_role(world, name, command)?,
+        Role::Fact(fact) => world.run.last_reporter(fact).ok_or_else(|| RoleError::Vacant { role: name.to_owned() }),
     };
-
-    let Some(node) = world.run.system.nodes.iter().position(|node| node.name == output.trim()) else {
-        let role = name.to_owned();
-        return Ok(Err(match output.trim() {
-            "" => RoleError::Vacant { role },
-            other => RoleError::UnknownMachine { role, printed: display_line(other) },
-        }));
-    };
+    let Ok(node) = found else { return Ok(found) };
     if world.run.phase() >= Phase::Work {
         world.run.obligations.meet(ObligationKind::Role.named(name));
     }
     Ok(Ok(node))
+}
+
+/// Runs a role's command on the machine for admin commands, and returns the node whose name it prints.
+fn ask_for_role(world: &mut World<'_>, name: &str, command: &str) -> Result<Result<usize, RoleError>, Stop> {
+    let role = name.to_owned();
+    let program = client_shell_program(&world.run.machines, command, FIRST_CLIENT);
+    let output = match world.run_command(world.run.machines.operator(), &program, ROLE_COMMAND_TIMEOUT)? {
+        Ok(output) => output,
+        Err(source) => return Ok(Err(RoleError::CommandFailed { role, source })),
+    };
+    let node = world.run.system.nodes.iter().position(|node| node.name == output.trim());
+    Ok(node.ok_or_else(|| match output.trim() {
+        "" => RoleError::Vacant { role },
+        other => RoleError::UnknownMachine { role, printed: display_line(other) },
+    }))
 }

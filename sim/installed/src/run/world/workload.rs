@@ -69,6 +69,11 @@ pub trait Workload: Declared {
         Ok(())
     }
 
+    /// Called each time the programs have run. It must not advance time.
+    fn poll(&self, _world: &mut World<'_>) -> Result<(), Stop> {
+        Ok(())
+    }
+
     /// Kills one of this workload's clients. A workload overrides this if it must also update its own state.
     fn kill_client(&self, world: &mut World<'_>, client: ClientId) {
         world.clients.kill(&mut world.run, client);
@@ -137,6 +142,8 @@ pub enum Stage {
     /// after the other checks and are not part of the history. They therefore cannot change a run that fails one of
     /// those checks.
     LastCalls,
+    /// The monitor waits for further events, so give the system some work. This stage can occur many times.
+    MoreWork,
     /// Each server has stayed up long enough since its last start. This is the last chance to check the data.
     AfterLastStart,
     /// Stop the run without a pass if this workload tested too little, and record what it could not check.

@@ -364,7 +364,7 @@ impl ShortRounds<'_, '_, '_> {
         let admin_nodes = builder.admin_nodes(admin);
         if builder.faultable_nodes().iter().all(|node| admin_nodes.contains(node)) {
             let name = builder.system.operator.admins[admin].name.clone();
-            Action::Admin { name, node: Some(Target::new(&hold.node)) }
+            Action::admin(name, Some(Target::new(&hold.node)))
         } else {
             builder.admin_action(admin, &hold.node)
         }

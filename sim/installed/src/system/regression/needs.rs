@@ -30,6 +30,7 @@ use crate::{
         Installed, SystemFile,
         choices::{self, ChoiceKind},
         flat, knobs,
+        monitor::PROGRESS_CHECK,
         operator::{EventInvariant, ProcedureAction},
         secrets,
         settings::{Restart, StoredData},
@@ -63,7 +64,7 @@ pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evid
     // the file defines no invariant.
     let may_be_idle = |checker: &str| match checker {
         INVARIANTS => system.operator.invariants.is_empty(),
-        _ => has_tag(checker, CheckerTag::MayBeIdle),
+        _ => has_tag(checker, CheckerTag::MayBeIdle) || system.operator.monitor.iter().any(|it| it.reports(checker)),
     };
     if needs.check.as_deref().is_some_and(may_be_idle) {
         needs.check = None;
@@ -391,6 +392,7 @@ fn evidence_needs(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
         }
         Some(ObligationKind::Dump) => has_tag(checker, CheckerTag::Keys),
         Some(ObligationKind::ReplicaCount) => is_lost_replica(failure),
+        Some(ObligationKind::Property) => obligation.name(0) == checker || checker == PROGRESS_CHECK,
         Some(ObligationKind::Verify) => checker == CLIENT_AGREES,
         Some(ObligationKind::Logs) => checker == NO_ALARMS,
         _ => false,

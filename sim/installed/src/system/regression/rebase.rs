@@ -11,9 +11,14 @@ use crate::spec::{Installed, SystemFile, choices, flat, knobs, workloads};
 
 /// The system file keys whose values affect which plan a seed generates, or how much load its clients produce. Each is
 /// listed without its table, so `count` stands for both `client.count` and `node.NAME.count`.
-const PLAN_GENERATION_KEYS: [&str; 21] = [
+const PLAN_GENERATION_KEYS: [&str; 26] = [
     "time",
     "faults",
+    "with-faults",
+    "without-faults",
+    "at-most-out",
+    "crates",
+    "facts",
     "without",
     "disk",
     "rollback",
@@ -37,7 +42,7 @@ const PLAN_GENERATION_KEYS: [&str; 21] = [
 
 /// The system file tables in which adding, removing or renaming an entry, such as `[node.NAME]`, changes which plan a
 /// seed generates.
-const PLAN_GENERATION_TABLES: [&str; 4] = ["node", "admin", "workload", "role"];
+const PLAN_GENERATION_TABLES: [&str; 5] = ["node", "admin", "workload", "role", "scenario"];
 
 /// Returns a copy of a saved plan that uses `file` as its system file, and a sentence for each difference between the
 /// two files. Where the new file allows it, the plan keeps its workload, and the values that it picked from the file's
@@ -98,7 +103,7 @@ pub fn plan_generation_inputs(file: &SystemFile) -> String {
             [_, last] | [_, _, last] if PLAN_GENERATION_KEYS.contains(&last) => Some(format!("{key} = {value}")),
             ["workload", _, "files"] => Some(format!("{key} = {value}")),
             // For these, it only matters that they exist.
-            [table, name, "upgrade"] => Some(format!("{table}.{name}.upgrade")),
+            [table, name, "upgrade" | "older"] => Some(format!("{table}.{name}.upgrade")),
             [table, name, ..] if PLAN_GENERATION_TABLES.contains(&table) => Some(format!("{table}.{name}")),
             ["client", operation @ ("write" | "read" | "remove" | "cas" | "command")] => Some(operation.to_owned()),
             _ => None,

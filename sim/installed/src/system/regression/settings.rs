@@ -65,6 +65,10 @@ impl ChangeContext<'_> {
             ["node" | "images" | "path", ..] | ["client", "setup" | "image" | "user"] => true,
             // These only decide which plans new seeds generate, or how much a run may write.
             ["run", "faults" | "without" | "disk-space" | "log-space"] => true,
+            ["run", "with-faults" | "without-faults" | "crates"] | ["scenario", ..] => true,
+            // The property that failed must have a result again, and the steps must take effect.
+            ["monitor", "invariants" | "eventually" | "sometimes"] | ["run", "facts"] => true,
+            ["monitor", ..] if is_added => true,
             ["workload", operations::NAME, "generate" | "learn" | "files" | "avoid"] => true,
             // The `needs` module compares these by their meaning, or notices when they relax a checker.
             ["choices", _] | ["run", "time" | "disk" | "alarms" | "known"] | ["client", "linearizable"] => true,

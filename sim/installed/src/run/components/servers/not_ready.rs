@@ -17,6 +17,8 @@ pub enum NotReady {
     /// The server has no port, and started too recently to count as ready without one.
     #[error("it listens on no port")]
     NoPort,
+    #[error("it has not reported `{0}`")]
+    MissingFact(String),
     /// The node's `ready` command failed.
     #[error("`{command}` fails: {source}")]
     CommandFailed { command: String, source: CommandError },
@@ -27,7 +29,7 @@ impl NotReady {
     /// missing port and the output of the `ready` command.
     pub fn frozen_summary(&self, mask: &Mask) -> String {
         match self {
-            Self::Exited | Self::NoPort => self.frozen_text(),
+            Self::Exited | Self::NoPort | Self::MissingFact(_) => self.frozen_text(),
             Self::MissingPort(port) => frozen::missing_port(*port),
             Self::CommandFailed { command, .. } => frozen::ready_command(&mask.with_stand_ins(command)),
         }
@@ -39,6 +41,7 @@ impl FrozenText for NotReady {
         match self {
             Self::Exited => frozen::SERVER_EXITED.to_owned(),
             Self::MissingPort(port) => frozen::missing_port_with_hint(*port),
+            Self::MissingFact(fact) => format!("no fact `{fact}`"),
             Self::NoPort => frozen::NO_PORT.to_owned(),
             Self::CommandFailed { command, source } => frozen::command_fails(command, &source.frozen_text()),
         }

@@ -62,6 +62,7 @@ pub struct BurstGenerator {
     write_once_keys_taken: u64,
     /// The number of values that were generated. Each value contains it, which makes the value unique.
     value_count: u64,
+    has_numbers: bool,
     /// The latest value that was generated for each key. The next compare-and-set on that key expects it.
     last_values: BTreeMap<String, String>,
     /// The mean number of operations in a burst. They follow each other without a pause, which makes it likely that a
@@ -148,6 +149,7 @@ impl BurstGenerator {
             write_once_keys: key_count / 2,
             write_once_keys_taken: 0,
             value_count: 0,
+            has_numbers: system.client.has_numbers,
             last_values: BTreeMap::new(),
             burst_length: plan.knobs.get(knobs::BURST),
             removal_weight,
@@ -268,6 +270,9 @@ impl BurstGenerator {
     /// to a random fraction of it.
     pub fn unique_value(&mut self, client: usize) -> String {
         self.value_count += 1;
+        if self.has_numbers {
+            return self.value_count.to_string();
+        }
         let mut value = format!("v{client}-{}", self.value_count);
         if self.value_size_max > 0 {
             let halvings = self.stream.below(u64::from(self.value_size_max.ilog2()) + 1);

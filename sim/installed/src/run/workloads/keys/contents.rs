@@ -380,7 +380,7 @@ fn read_node(
     };
 
     if is_from_client {
-        if result.is_ok() && !any_client_contacted(world.run(), node) {
+        if result.is_ok() && !world.system().client.routes && !any_client_contacted(world.run(), node) {
             let node_name = world.machine_name(node);
             world.record_gap(CoverageGap::CopyNotAsked.with(&[&node_name, method.command_name()]));
         }

@@ -7,7 +7,7 @@ use harness::plan::Nanos;
 use super::{
     bursts::key_name,
     key_clients,
-    requests::{obtain_query_client, request_cas, request_on_any_node},
+    requests::{KEEP_CONNECTIONS, obtain_query_client, request_cas, request_on_any_node},
 };
 use crate::{
     client::orders::KeyOperation,
@@ -33,6 +33,31 @@ pub fn check_remaining_operations(world: &mut World<'_>) -> Result<(), Stop> {
             require_function(world, kind.as_str(), Nanos::ZERO, |world, is_late| {
                 attempt_operation(world, kind, is_late)
             })?;
+        }
+    }
+
+    // The keys of such a client may be in different shards.
+    let client = &world.system().client;
+    if client.routes && key_clients(world).any_supports(KeyOperation::Write) {
+        for key in (0..client.keys).map(key_name) {
+            require_function(world, KeyOperation::Write.as_str(), Nanos::ZERO, |world, is_late| {
+                let Some(client) = obtain_query_client(world, KeyOperation::Write, is_late)? else {
+                    return Ok(Err(CallFailure::Preparation));
+                };
+                let reply = request_on_any_node(world, client, KeyOperation::Write, &key)?;
+                Ok(reply.map(drop).map_err(CallFailure::Function))
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes each key once, up to the first failure.
+pub fn write_each_key(world: &mut World<'_>) -> Result<(), Stop> {
+    let Some(client) = obtain_query_client(world, KeyOperation::Write, KEEP_CONNECTIONS)? else { return Ok(()) };
+    for key in (0..world.system().client.keys).map(key_name) {
+        if request_on_any_node(world, client, KeyOperation::Write, &key)?.is_err() {
+            break;
         }
     }
     Ok(())

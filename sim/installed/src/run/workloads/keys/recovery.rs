@@ -60,7 +60,7 @@ pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
 
     let state = key_clients(world);
     let Some(busy_client) = state.indices().find(|client| !world.clients().get(client_id(*client)).is_idle()) else {
-        return Ok(());
+        return wait_for_slow_calls(world);
     };
     let remedy = if state.has_pending_operation(busy_client) {
         "an operation never ends; give its connection a timeout"
@@ -159,4 +159,17 @@ pub fn verify(world: &mut World<'_>) -> Result<(), Stop> {
     let has_contacted_node = world.machines().nodes().any(|node| any_client_contacted(world.run(), node));
     world.note_test_activity(has_contacted_node);
     world.record_verdict(host, verdict)
+}
+
+/// A wrong reply is often a late one, so it gets the `recovery` time.
+fn wait_for_slow_calls(world: &mut World<'_>) -> Result<(), Stop> {
+    let until_ns = world.deadline_after(world.system().limits.recovery);
+    let has_slow_calls = |world: &World<'_>| key_clients(world).has_slow_calls(world.clients());
+    if has_slow_calls(world) {
+        world.run_until(until_ns, &|world| !has_slow_calls(world))?;
+    }
+    if has_slow_calls(world) {
+        world.record_gap(crate::spec::terms::CoverageGap::OpenCalls);
+    }
+    Ok(())
 }

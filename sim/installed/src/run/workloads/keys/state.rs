@@ -97,6 +97,8 @@ struct PendingOperation {
     began_ns: u64,
     /// Whether the operation began while no fault was active, so that it is expected to succeed.
     is_calm: bool,
+    /// Whether the client has gone on without its result.
+    is_slow: bool,
 }
 
 /// The program that performs the run's own queries, such as the final reads.
@@ -187,6 +189,12 @@ impl KeyClients {
     /// Whether a client printed the start of an operation, but not its end.
     pub fn has_pending_operation(&self, client: usize) -> bool {
         !self.clients[client].pending.is_empty()
+    }
+
+    /// Whether a running client may still print the result of an operation in the history.
+    pub fn has_slow_calls(&self, clients: &Clients) -> bool {
+        let is_open = |client: usize| self.clients[client].pending.values().any(|it| it.is_slow && it.number.is_some());
+        self.indices().any(|client| is_open(client) && !clients.get(client_id(client)).is_gone())
     }
 
     /// Returns `Ok` if any write of a client succeeded outside the fault phase, and otherwise the error of its latest
@@ -438,6 +446,14 @@ impl KeyClients {
         client: usize,
         notice: Notice,
     ) -> Result<(), Stop> {
+        if let Notice::Slow { process } = &notice
+            && let Some(pending) = self.clients[client].pending.get_mut(&process.to_string())
+        {
+            pending.is_slow = true;
+            if run.phase() != Phase::Work || self.check_reader == Some(client) {
+                clients.push_reply(client_id(client), Err(OperationError::Reported("no answer in time".to_owned())));
+            }
+        }
         if let Notice::Can { kinds } = notice {
             if self.takes_orders(client) {
                 return fail("client-events", "the client calls `reenact.run` twice");
@@ -472,7 +488,7 @@ impl KeyClients {
         state.has_operations = true;
         let number = state.is_recorded.then_some(self.recorded_operations + 1);
         let is_removal = function == KeyFunction::Write && event.value == Some(Value::Null);
-        let pending = PendingOperation { number, function, is_removal, began_ns: at_ns, is_calm };
+        let pending = PendingOperation { number, function, is_removal, began_ns: at_ns, is_calm, is_slow: false };
         if state.pending.insert(event.process.to_string(), pending).is_some() {
             return event_line::reject(line, "the last operation of this process has not ended");
         }
@@ -521,7 +537,7 @@ impl KeyClients {
 
         // During the fault phase, the run only waits for the reads of a `check` step.
         let is_check_reader = self.check_reader == Some(client);
-        if run.phase() != Phase::Work || is_check_reader {
+        if (run.phase() != Phase::Work || is_check_reader) && !pending.is_slow {
             let reply = if answer == Completion::Ok {
                 Ok(value.clone())
             } else {

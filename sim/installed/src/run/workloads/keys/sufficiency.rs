@@ -23,7 +23,9 @@ use crate::{
 pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
     let config = &world.system().client;
     // A file with only a `[workload.operations]` table has no key-value client that could contact a server.
-    let has_client = config.count > 0 && !world.system().has_only_operations();
+    // With a monitor, the client machine may serve only as the place for settings.
+    let is_idle = world.system().operator.monitor.is_some() && !world.has_clients();
+    let has_client = config.count > 0 && !world.system().has_only_operations() && !is_idle;
     if has_client && !world.have_clients_talked() {
         let log_tail = key_clients(world).first_log_tail(world.clients());
         let quote = log_tail.map(|line| format!("; it printed `{}`", display_line(&line))).unwrap_or_default();
@@ -70,7 +72,7 @@ pub fn record_gaps(world: &mut World<'_>) {
     if has_operations && !has_writes {
         gaps.push(CoverageGap::NoWrites);
     }
-    if has_operations && config.dump.is_none() {
+    if has_operations && config.dump.is_none() && !config.routes {
         gaps.push(CoverageGap::UnknownKeys);
     }
     if has_reads && config.accepts_any_order() {

@@ -49,7 +49,8 @@ const INITIAL_READS_MAX: u64 = 1000;
 pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
     let system = world.system();
     let has_setup = system.client.setup.is_some() || system.nodes.iter().any(|node| node.setup.is_some());
-    if system.client.dump.is_some() {
+    let has_servers = !world.run().steps_begin_at_start();
+    if system.client.dump.is_some() && has_servers {
         read_initial_contents(world, ReadMethod::Dump)?;
     } else if has_setup {
         record_initial_contents(world, None);
@@ -64,6 +65,9 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
     let (taking_orders, self_driven): (Vec<usize>, Vec<usize>) =
         state.indices().partition(|client| state.takes_orders(*client));
     start_extra_clients_and_wait(world)?;
+    if !has_servers {
+        return Ok(());
+    }
 
     if system.client.dump.is_none()
         && !taking_orders.is_empty()

@@ -429,7 +429,7 @@ impl WorkerPool {
             return Ok(true);
         }
         match notice {
-            Notice::Imported | Notice::Can { .. } => {}
+            Notice::Imported | Notice::Can { .. } | Notice::Slow { .. } => {}
             Notice::Serves { functions } => {
                 self.workers[worker].functions = functions;
                 self.send_orders(context, worker)?;

@@ -1,30 +1,24 @@
 //! Finds mistakes in the definition of a cluster. Each message names the remedy.
 
-use cluster::Definition;
 use env::event::Facts;
-use harness::{
-    GenerateOptions, Plan,
-    plan::{Action as _, Vocabulary, vocabulary::HAND_WRITTEN},
-};
+use runs::plan::{Action as _, vocabulary::HAND_WRITTEN};
 
-use super::{
-    Tolerate,
-    plans::{self, ROLLBACK},
-    system::{Declared, TABLE_MAX, installed},
-};
 use crate::{
-    run::ROLES,
-    runner::{Action, OPERATOR, random},
+    Definition, OPERATOR, RANDOM, ROLLBACK, Tolerate,
+    action::{Action, ROLES},
 };
 
 /// The most processes in a group, and the most keys.
 const COUNT_MAX: u64 = 1_000;
 
+/// The most invariants, and the most scenarios, that a cluster can have.
+pub const TABLE_MAX: usize = 48;
+
 /// The longest time that the knob `run.recovers-within` takes.
 const RECOVERY_SECONDS_MAX: u64 = 600;
 
 /// Returns the first mistake that shows without running the cluster.
-pub(super) fn check<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
+pub fn check<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
     let recoveries = cluster.tolerated.iter().filter(|fault| matches!(fault, Tolerate::LostMajority(_)));
     let calls: Vec<&str> = cluster.single_calls.iter().copied().chain(recoveries.map(|_| "LostMajority")).collect();
     if let Some(method) = calls.iter().find(|method| calls.iter().filter(|other| other == method).count() > 1) {
@@ -45,6 +39,13 @@ pub(super) fn check<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
                 "`ready` takes a group and a fact, but got `{name}`; use one of: {}",
                 known.join(", ")
             ));
+        }
+    }
+    for (group, release, _) in &cluster.release_programs {
+        let lists = [(group, &groups), (release, &cluster.releases)];
+        if let Some((name, known)) = lists.into_iter().find(|(it, all)| !all.contains(it)) {
+            let known = known.join(", ");
+            return Err(format!("`release_program` takes a group and a release, but `{name}` is none of: {known}"));
         }
     }
     if let Some(name) = cluster.recovery().filter(|name| cluster.operations.iter().all(|(it, _)| it != name)) {
@@ -70,7 +71,7 @@ fn check_sizes<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
 
     let has_minority = cluster.groups.iter().any(|group| *group.range().end() > 2);
     let mistakes = [
-        (cluster.groups.is_empty(), "it has no node; call `nodes` or `node`"),
+        (cluster.groups.is_empty(), "it has no node; call `processes` or `nodes`"),
         (
             cluster.invariants.is_empty() && cluster.goals.is_empty() && cluster.registers.is_none(),
             "it has nothing to check; call `linearizable` or `invariant`",
@@ -108,7 +109,7 @@ fn check_names<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
     let roles = cluster.roles.iter().map(|(name, _)| *name);
     let properties =
         cluster.invariants.iter().chain(&cluster.goals).chain(&cluster.sometimes).map(|property| property.name);
-    let lists: [(&str, Vec<&str>, &[&str]); 6] = [
+    let lists: [(&str, Vec<&str>, &[&str]); 7] = [
         (
             "process or role",
             processes.iter().map(String::as_str).chain(roles).collect(),
@@ -116,9 +117,10 @@ fn check_names<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
         ),
         ("group", cluster.groups.iter().map(|group| group.name).collect(), &[]),
         ("property", properties.collect(), &["linearizable"]),
+        ("variable", cluster.variables.clone(), &[]),
         ("group in `ready`", cluster.ready.iter().map(|(group, _)| *group).collect(), &[]),
         ("operation", cluster.operations.iter().map(|(name, _)| *name).collect(), &["read", "write"]),
-        ("scenario", cluster.scenarios.iter().map(|(name, _)| *name).collect(), &[random::SCENARIO, HAND_WRITTEN]),
+        ("scenario", cluster.scenarios.iter().map(|(name, _)| *name).collect(), &[RANDOM, HAND_WRITTEN]),
     ];
     for (what, names, reserved) in lists {
         for (position, name) in names.iter().enumerate() {
@@ -134,16 +136,7 @@ fn check_names<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
     Ok(())
 }
 
-/// Parses a plan of each scenario of the installed cluster, which checks the names in its steps.
-pub(super) fn check_scenarios<F: Facts>() -> Result<(), String> {
-    let vocabulary = Vocabulary::of::<Declared<F>>();
-    for (position, (name, _)) in installed::<F>().cluster.scenarios.iter().enumerate() {
-        let plan = plans::named::<F>(position, 1, &GenerateOptions::default(), None);
-        if plan.steps.is_empty() {
-            return Err(format!("the scenario `{name}` has no step; add one, such as `plan.wait(…)`"));
-        }
-        let parsed = Plan::<Declared<F>>::parse(&plan.to_string(), &vocabulary);
-        parsed.map_err(|error| format!("the scenario `{name}` is invalid: {}", error.problem))?;
-    }
-    Ok(())
+/// Returns the mistake of a scenario without steps.
+pub fn empty_scenario(name: &str) -> String {
+    format!("the scenario `{name}` has no step; add one, such as `plan.wait(…)`")
 }

@@ -1,0 +1,102 @@
+//! Runs the `programs` of `[client]`: clients that only use the system, and report facts for the monitor.
+
+use std::process::ExitStatus;
+
+use machine::cluster::ProgramId;
+
+use super::{WorkloadKind, include_if};
+use crate::{
+    facts::frozen::FrozenText,
+    log_tail::{LogTail, display_line},
+    run::{
+        components::{commands::client_shell_program, programs::Owner},
+        state::Stop,
+        world::{
+            World,
+            workload::{OutputLine, Stage, Status, Workload},
+        },
+    },
+    spec::{ParsedSystem, declared::Declared, obligations::Obligation},
+};
+
+pub(super) const KIND: WorkloadKind =
+    WorkloadKind { table: None, parse: |system, _| include_if(!system.client.programs.is_empty(), Programs) };
+
+const NAME: &str = "programs";
+
+#[derive(Debug)]
+struct Programs;
+
+struct Started(Vec<Client>);
+
+struct Client {
+    program: ProgramId,
+    host: usize,
+    log_tail: LogTail,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("a program of the client fails with {0}: {1}")]
+struct ProgramFails(ExitStatus, String);
+
+impl FrozenText for ProgramFails {
+    fn frozen_text(&self) -> String {
+        format!("program: {}", self.1)
+    }
+}
+
+/// Returns the machine of each program, and whether that program is still running.
+pub(super) fn states(world: &World<'_>) -> Vec<(usize, bool)> {
+    let clients = world.find_state::<Started>().into_iter().flat_map(|started| &started.0);
+    clients.map(|client| (client.host, !world.programs().has_exited(client.program))).collect()
+}
+
+fn find_client<'w>(world: &'w mut World<'_>, program: ProgramId) -> &'w mut Client {
+    let Started(clients) = world.state_mut();
+    clients.iter_mut().find(|client| client.program == program).expect("this workload started it")
+}
+
+impl Declared for Programs {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn obligations(&self, _: &ParsedSystem) -> Vec<Obligation> {
+        Vec::new()
+    }
+}
+
+impl Workload for Programs {
+    fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
+        if stage != Stage::Work {
+            return Ok(());
+        }
+        let (config, mut clients) = (&world.system().client, Vec::new());
+        for (number, command) in config.programs.iter().enumerate() {
+            let host = world.machines().client(number % config.count as usize);
+            let program =
+                world.spawn(host, Owner::Workload(NAME), &client_shell_program(world.machines(), command, number))?;
+            clients.push(Client { program, host, log_tail: LogTail::default() });
+        }
+        world.add_state(Started(clients));
+        Ok(())
+    }
+
+    fn status(&self, _: &World<'_>) -> Status {
+        Status { changes_data: true, ..Status::default() }
+    }
+
+    fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
+        find_client(world, printed.program).log_tail.push_line(printed.at_ns, printed.line);
+        Ok(false)
+    }
+
+    fn on_exit(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
+        if status.success() {
+            return Ok(());
+        }
+        let client = find_client(world, program);
+        let (host, last_lines) = (client.host, client.log_tail.error_line().unwrap_or_default());
+        world.record_verdict(host, Err(ProgramFails(status, display_line(&last_lines))))
+    }
+}
