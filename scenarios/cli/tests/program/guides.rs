@@ -30,7 +30,6 @@ const DATE: &str = "2026-12-01T23:00:00Z";
 const EXAMPLES: &[&str] = &[
     "README.md",
     "docs/campaigns.md",
-    "docs/cargo.md",
     "docs/checks.md",
     "docs/clients.md",
     "docs/clusters.md#A first system",
@@ -38,10 +37,12 @@ const EXAMPLES: &[&str] = &[
     "docs/compose.md",
     "docs/fixes.md#Accept known failures",
     "docs/fixes.md#From a failure to a regression test",
+    "docs/monitor.md",
     "docs/operator.md",
     "docs/plans.md#Inject a fault from a test",
     "docs/plans.md#Reproduce a bug from a report",
     "docs/plans.md#Wait for a function",
+    "docs/rust.md",
     "docs/store.md#Reproduce a TiKV incident",
     "docs/store.md#Run the scenarios",
     "docs/tests.md#Find a flaky test",
@@ -249,8 +250,14 @@ fn a_flaky_test_goes_from_its_failure_to_a_confirmed_fix() {
 #[test]
 #[ignore = "slow: it builds tokio"]
 fn a_cargo_project_keeps_its_failure_as_a_test() {
-    // This workspace has already downloaded tokio and fail-rs.
-    follow_with(&["docs/cargo.md"], &[("CARGO_NET_OFFLINE", Path::new("true"))]);
+    // This workspace has already downloaded the dependencies.
+    follow_with(&["docs/rust.md"], &[("CARGO_NET_OFFLINE", Path::new("true")), ("CLONE", repository())]);
+}
+
+#[test]
+#[ignore = "slow: it needs Python"]
+fn the_guide_for_monitors_prints_what_it_shows() {
+    follow("docs/monitor.md");
 }
 
 #[test]

@@ -45,7 +45,7 @@ const fn row(name: &'static str, needs: Needs, find: fn(&View<'_>) -> Vec<Job>, 
     Row { name, needs, limit_ns, find }
 }
 
-/// `docs/checkers.md` has the same table in words. A split, a transfer and a change of members are commands.
+/// `scenarios/store/README.md` has the same table in words. A split, a transfer and a change of members are commands.
 const TABLE: &[Row] = &[
     row("election", Needs::Majority, find::elections, |it| 20 * it.election + it.asleep + it.copy),
     row("command", Needs::Majority, find::commands, Pace::replication),
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_deadline_with_the_default_knobs() {
-        let (manual, pace) = (include_str!("../../../../docs/checkers.md"), Pace::new(&Default::default(), 0));
+        let (manual, pace) = (include_str!("../../README.md"), Pace::new(&Default::default(), 0));
         for Row { name, limit_ns, .. } in TABLE {
             let (start, end) = (format!("| {name} |"), format!("| {} s |", limit_ns(&pace).div_ceil(1_000_000_000)));
             assert!(manual.lines().any(|line| line.starts_with(&start) && line.ends_with(&end)), "{start} … {end}");
