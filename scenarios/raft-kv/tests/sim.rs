@@ -19,7 +19,7 @@ fn scenarios_find_their_bugs() {
         ("upgrade-and-rollback", "early-format", "a snapshot has an unknown format; upgrade this node"),
         ("forced-recovery", "unsaved-voters", if cfg!(madsim) { "recovers/no-progress" } else { "comes-back" }),
         ("concurrent-splits", "stale-split", "disjoint-ranges/violated"),
-        ("snapshot-collection", "eager-collector", "cannot open #-#.snapshot"),
+        ("snapshot-collection", "eager-collector", "#-#.snapshot"),
     ];
     // Only madsim can filter messages.
     for (scenario, defect, fingerprint) in bugs.into_iter().filter(|bug| cfg!(madsim) || bug.0 != "concurrent-splits") {

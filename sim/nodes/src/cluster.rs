@@ -26,7 +26,7 @@
 //!     .test();
 //! ```
 //!
-//! `docs/your-system.md` is the guide.
+//! `docs/cluster.md` is the guide.
 
 mod assertions;
 mod commands;

@@ -211,7 +211,9 @@ impl Prepared {
     }
 
     fn run(&self, arguments: &[OsString], expectation: Expectation<'_>) -> String {
-        let output = expectation.prepare(&mut self.command(arguments)).stdin(Stdio::null()).output();
+        // Nobody sees the progress before the end.
+        let mut command = self.command(arguments);
+        let output = expectation.prepare(&mut command).env("REENACT_PROGRESS", "24h").stdin(Stdio::null()).output();
         let output = output.unwrap_or_else(|error| panic!("cannot run `{}`: {error}", self.program.display()));
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         expectation.check(arguments, output.status, &text);

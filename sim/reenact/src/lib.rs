@@ -1,7 +1,8 @@
 //! Tests a Rust node on a simulated network, disk and clock.
 //!
-//! A node is an async function that reaches the operating system through an [`Env`]. A test declares a cluster of such
-//! nodes, and the properties that must hold while Reenact injects faults:
+//! A test declares a cluster of nodes, and the properties that must hold while Reenact injects faults. `cargo test`
+//! runs any function or program as real processes, as `docs/rust.md` shows. A node that reaches the operating system
+//! through an [`Env`] can also run on madsim, which is much faster:
 //!
 //! ```no_run
 //! use std::io;
@@ -35,7 +36,7 @@
 //! Depend on this crate twice: without features for the node, and with the feature `test` in `[dev-dependencies]`. A
 //! production build then contains neither a simulator nor failpoints, and gets its `Env` from [`real::env`].
 //!
-//! `docs/your-system.md` is the guide, and has the alias `cargo sim` that runs such a test.
+//! `docs/your-system.md` has the alias `cargo sim`, which selects madsim.
 
 #![warn(missing_docs)]
 

@@ -467,6 +467,11 @@ impl<S: System> EventRecorder<S> {
         self.violated.notify_waiters();
     }
 
+    /// Shows an earlier event in the short timeline, because it explains a violation that was found later.
+    pub fn add_to_timeline(&self, node: NodeId, time_ns: u64, body: Body<S>) {
+        self.inner.lock().timeline.add_unless_shown(Event { seq: 0, time_ns, node, incarnation: 0, body });
+    }
+
     /// Runs the checks that are only possible at the end of the run, unless there already is a violation.
     pub fn finish(&self, at: Stamp) {
         let mut inner = self.inner.lock();

@@ -59,7 +59,8 @@ fn a_lost_write_fails() {
 
 #[test]
 fn a_restart_resets_statics() {
-    for (bug, status, text) in [(None, 0, "1 pass"), (Some(Bug::CountInStatic), 1, "counts-up/violated")] {
+    for (bug, status, text) in [(None, 0, "1 pass"), (Some(Bug::CountInStatic), 1, "`server started` with count=1;\n")]
+    {
         let cluster = with_keys(server(bug)).invariant("counts-up", || 0, counts_up);
         cluster.scenario("s", power_loss).test_command(ONCE, status, text);
     }

@@ -164,6 +164,15 @@ impl<S: System> Timeline<S> {
         }
     }
 
+    /// Like [`Self::insert`], for an event without a number.
+    pub(super) fn add_unless_shown(&mut self, event: Event<S>) {
+        let is_same =
+            |other: &Event<S>| (other.time_ns, other.node) == (event.time_ns, event.node) && other.body == event.body;
+        if !self.recent.iter().any(|(_, entry)| matches!(entry, Entry::Event(other) if is_same(other))) {
+            self.push(event.time_ns, Entry::Event(event));
+        }
+    }
+
     /// Appends an entry to the timeline. Does nothing before the plan's steps begin.
     ///
     /// When `recent` overflows, its oldest entry is evicted. That entry moves to `older` if it may be the cause of a

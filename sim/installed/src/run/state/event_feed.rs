@@ -186,6 +186,15 @@ fn quote_special_numbers(mut rest: &str) -> String {
 }
 
 impl FeedEvent {
+    /// Whether it came from an SDK, or from a line that `facts` lists.
+    pub fn is_fact(&self) -> bool {
+        self.kind == "event"
+    }
+
+    pub fn fields(&self) -> Value {
+        self.fields.parse().unwrap_or_default()
+    }
+
     /// Whether a program did this, unlike a start or a fault.
     pub fn is_from_program(&self) -> bool {
         matches!(self.kind, "event" | "log" | "dir-synced") || self.kind.starts_with("file-")

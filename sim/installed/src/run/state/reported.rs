@@ -1,19 +1,24 @@
 //! The events that programs report through an SDK or as JSON log lines, and the roles that those confer.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeSet, fmt::Write as _};
 
-use harness::{Body, event::Text};
+use harness::{
+    Body,
+    event::{NodeId, Text},
+};
 use serde_json::{Map, Value};
 
 use super::RunState;
 use crate::{
     facts::{Fact, json_to_text},
     log_tail::display_line,
-    spec::obligations::ObligationKind,
+    spec::{Installed, obligations::ObligationKind},
 };
 
 /// The keys under which the crate `reenact` and logging libraries put a line's message.
 const MESSAGE_KEYS: [&str; 3] = ["reenact-fact", "message", "msg"];
+
+const STORY_EVENTS_MAX: usize = 5;
 
 impl RunState<'_> {
     /// Records a log line as an event if it is JSON, and `facts` lists its message. Returns whether it did.
@@ -39,9 +44,19 @@ impl RunState<'_> {
         }
         self.obligations.meet(ObligationKind::Fact.named(name));
         self.event_feed.add_sdk_event(host, at_ns, name, fields);
-        let details = fields.as_object().map(describe).unwrap_or_default();
-        self.record(host, at_ns, Body::Node(Fact::Event { name: Text::from(name), details: details.into() }));
+        self.record(host, at_ns, body(name, fields));
         true
+    }
+
+    /// Shows the feed's event with this number in the timeline, after its machine's latest events of other names.
+    pub fn add_story(&self, number: usize) {
+        let (events, mut names) = (&self.event_feed.events()[..number], BTreeSet::new());
+        let Some(host) = events.last().and_then(|event| event.host) else { return };
+        let of_host = events.iter().rev().filter(|event| event.host == Some(host));
+        let latest = of_host.filter(|event| event.is_fact() && names.insert(&event.text)).take(STORY_EVENTS_MAX);
+        for event in latest.collect::<Vec<_>>().into_iter().rev() {
+            self.recorder.add_to_timeline(host as NodeId, event.at_ns, body(&event.text, &event.fields()));
+        }
     }
 
     /// Returns the node that last reported an entry of `facts`.
@@ -52,6 +67,11 @@ impl RunState<'_> {
     pub fn has_reported_ready(&self, node: usize) -> bool {
         self.starts[node].has_reported_ready
     }
+}
+
+fn body(name: &str, fields: &Value) -> Body<Installed> {
+    let details = fields.as_object().map(describe).unwrap_or_default();
+    Body::Node(Fact::Event { name: Text::from(name), details: details.into() })
 }
 
 /// Formats fields as `with group=1; term=3;`, sorted by name, so that `* term=3;*` matches one field exactly.

@@ -213,6 +213,9 @@ fn note_result(world: &mut World<'_>, position: usize, number: usize, error: Opt
         let violation =
             Violation { check: name.clone(), class: Class::Safety, node, ..*Violation::new("violated", detail) };
         let stamp = Stamp { time_ns, ..world.stamp() };
+        if !world.recorder().has_violation() {
+            world.run().add_story(number);
+        }
         world.recorder().report_violation(violation, stamp);
     }
 
