@@ -10,7 +10,7 @@ inputs:
     description: >-
       The release of Rust. It is fixed, because each new lint is an error. The nightly job `newest-compiler` says whether
       it can rise.
-    default: 1.95.0
+    default: 1.100.1
   micromamba:
     description: Whether the job needs micromamba
     default: "false"

@@ -12,9 +12,11 @@ pub fn compile(directory: &Path, arguments: &[&str]) {
     let manifest: toml::Table = manifest.parse().expect("the manifest is TOML");
     let mut rustc = Command::new("rustc");
     rustc.args(["--edition=2024", "--cfg=madsim"]).args(arguments).current_dir(directory);
-    rustc.arg("-L").arg(std::env::current_exe().expect("the test has a file").with_file_name(""));
-    for (name, file) in built().into_iter().filter(|(name, _)| is_named(&manifest, name)) {
-        rustc.arg(format!("--extern={name}={file}"));
+    for (name, file) in built() {
+        rustc.arg("-L").arg(Path::new(&file).with_file_name(""));
+        if CRATES.iter().any(|(own, _)| own.ends_with(&name)) && is_named(&manifest, &name) {
+            rustc.arg(format!("--extern={name}={file}"));
+        }
     }
     let output = rustc.output().expect("rustc starts");
     assert!(output.status.success(), "{rustc:?} fails:\n{}", String::from_utf8_lossy(&output.stderr));
@@ -24,7 +26,7 @@ fn is_named(manifest: &toml::Table, library: &str) -> bool {
     [library.to_owned(), format!("reenact-{library}")].iter().any(|name| manifest["dependencies"].get(name).is_some())
 }
 
-/// Builds the libraries with the features of `cargo reenact`. Returns the name and the file of each one for users.
+/// Builds the libraries with the features of `cargo reenact`. Returns the name and the file of each one.
 fn built() -> Vec<(String, String)> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["build", "--profile=sim", "--no-default-features", "--lib", "--message-format=json"]);
@@ -46,9 +48,7 @@ fn built() -> Vec<(String, String)> {
     assert!(output.status.success(), "{cargo:?} fails:\n{}", String::from_utf8_lossy(&output.stderr));
     let library = |line: &str| {
         let message: Value = serde_json::from_str(line).ok()?;
-        let name =
-            message["target"]["name"].as_str().filter(|name| CRATES.iter().any(|(own, _)| own.ends_with(name)))?;
-        Some((name.to_owned(), message["filenames"][0].as_str()?.to_owned()))
+        Some((message["target"]["name"].as_str()?.to_owned(), message["filenames"][0].as_str()?.to_owned()))
     };
     String::from_utf8_lossy(&output.stdout).lines().filter_map(library).collect()
 }

@@ -363,7 +363,7 @@ async fn read_block(env: &Env, path: &str, file: &dyn File, salt: u64, handle: H
     };
     match stored[len] {
         PLAIN => Ok(stored.slice(..len)),
-        LZ4 => lz4_flex::decompress_size_prepended(&stored[..len])
+        LZ4 => lz4_flex::block::decompress_size_prepended(&stored[..len])
             .map(Bytes::from)
             .map_err(|error| Error::corrupt(path, format!("the block at offset {}: {error}", handle.offset))),
         other => Err(Error::UnknownFormat { path: path.to_owned(), what: format!("a block with encoding {other}") }),

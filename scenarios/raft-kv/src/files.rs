@@ -12,7 +12,7 @@ const TEMPORARY: &str = "new.tmp";
 
 /// Encodes a record: a checksum of the rest, the length of the value, and the value.
 pub fn encode(value: &impl Serialize) -> Vec<u8> {
-    let payload = postcard::to_stdvec(value).expect("postcard supports all stored types");
+    let payload = postcard::to_vec(value).expect("postcard supports all stored types");
     let body = [&(payload.len() as u32).to_le_bytes()[..], &payload].concat();
     [&crc32c::crc32c(&body).to_le_bytes()[..], &body].concat()
 }

@@ -53,7 +53,7 @@ impl Group {
     }
 
     pub fn propose(&mut self, command: &Command, client: oneshot::Sender<Reply>) {
-        let data = postcard::to_stdvec(command).expect("postcard supports commands");
+        let data = postcard::to_vec(command).expect("postcard supports commands");
         if self.raft.raft.state == StateRole::Leader && self.raft.propose(Vec::new(), data).is_ok() {
             self.proposals.insert((self.raft.raft.raft_log.last_index(), self.raft.raft.term), client);
         } else {

@@ -45,7 +45,7 @@ impl Frame {
 }
 
 pub fn encode(value: &impl Serialize) -> Bytes {
-    postcard::to_stdvec(value).expect("postcard supports all frames").into()
+    postcard::to_vec(value).expect("postcard supports all frames").into()
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {

@@ -327,7 +327,7 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
     /// If a run fails, or if the runs prove nothing. The message has the command that reproduces the failure.
     #[track_caller]
     pub fn test(self) {
-        S::start(self.definition, Entry::Test);
+        let _ = S::start(self.definition, Entry::Test);
     }
 
     /// Runs one command in a `#[test]`, such as `run --defect no-sync`. Spaces separate the arguments.
@@ -336,6 +336,6 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
     /// If the exit status is not `status`, or the output lacks `text`. A violation gives 1, and prints its fingerprint.
     #[track_caller]
     pub fn test_command(self, arguments: &str, status: u8, text: &str) {
-        S::start(self.definition, Entry::TestCommand { arguments, status, text });
+        let _ = S::start(self.definition, Entry::TestCommand { arguments, status, text });
     }
 }

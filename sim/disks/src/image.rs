@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-use postcard::ser_flavors::Size;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timestamps, mknodat, utimensat};
 use serde::{Deserialize, Serialize};
 
@@ -40,8 +39,10 @@ impl Image {
     /// Encodes the image much faster than JSON does. Only the same build can read the result, so a cache must have the
     /// build in its key.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let length = postcard::serialize_with_flavor(self, Size::default()).expect("an image is plain data");
-        postcard::to_io(self, Vec::with_capacity(length)).expect("an image is plain data")
+        let length = postcard::serialized_size(self).expect("an image is plain data");
+        let mut bytes = Vec::with_capacity(length);
+        postcard::to_extend(self, &mut bytes).expect("an image is plain data");
+        bytes
     }
 
     /// Writes the image as JSON. It is not generic, so that this optimised crate compiles the loops.

@@ -15,9 +15,9 @@
 //!
 //! [`WorldOutcome::refused_calls`]: crate::WorldOutcome::refused_calls
 #![allow(unsafe_code)]
-// Since Rust 1.99, these lints compare our definitions with the declarations in `std`. There, `open` is variadic, which
+// These lints compare our definitions with the declarations in `std`. There, `open` is variadic, which
 // a definition cannot be, and `exit` is unsafe. Neither changes how the arguments are passed.
-#![allow(unknown_lints, invalid_runtime_symbol_definitions, suspicious_runtime_symbol_definitions)]
+#![allow(invalid_runtime_symbol_definitions, suspicious_runtime_symbol_definitions)]
 
 mod paths;
 pub(crate) mod sdk;

@@ -72,8 +72,7 @@ pub fn run_test<S: Storage>(path: &str) {
         machine::Role::Outside => run::test(path),
         machine::Role::Control => drop(run::control()),
         machine::Role::Program | machine::Role::Native => {
-            worker::run::<S>(Path::new(machine::DISK));
-            std::process::exit(0);
+            std::process::exit(i32::from(worker::run::<S>(Path::new(machine::DISK)) != ExitCode::SUCCESS));
         }
     }
 }

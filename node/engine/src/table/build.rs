@@ -165,7 +165,8 @@ impl TableBuilder {
     fn put_block(&mut self, data: &[u8]) -> Handle {
         let offset = self.written + self.pending.len() as u64;
         let start = self.pending.len();
-        let packed = if self.block_options.compress { Some(lz4_flex::compress_prepend_size(data)) } else { None };
+        let packed =
+            if self.block_options.compress { Some(lz4_flex::block::compress_prepend_size(data)) } else { None };
         match packed {
             Some(packed) if packed.len() < data.len() - data.len() / 8 => {
                 self.pending.put_slice(&packed);

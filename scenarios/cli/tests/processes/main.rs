@@ -104,7 +104,7 @@ fn own_clients_must_get_answers_after_the_faults() {
     for (bug, status, text) in [(None, 0, "1 pass"), (Some(Bug::SilentAfterRestart), 1, "recovers/no-progress")] {
         server(bug)
             .clients("user", 2, |env, _| async move {
-                for number in 0.. {
+                for number in 0..=u64::MAX {
                     env.sleep(SECOND / 2).await;
                     if let Some(Ok(_)) = env.timeout(SECOND, ask(&env, format!("1={number}"))).await {
                         env.emit(Fact::Answered {});

@@ -125,7 +125,7 @@ fn follow_in(shell: &mut Shell<'_>, example: &str) {
     let text = text_of(example);
     let mut present = text.clone();
     let parts: Vec<&str> = text.split("```").collect();
-    for pair in parts.chunks_exact(2) {
+    for pair in parts.as_chunks::<2>().0 {
         let paragraph = pair[0].trim_end().rsplit("\n\n").next().unwrap_or_default().replace('\n', " ");
         let name = || paragraph.rsplit('`').nth(1).expect("the paragraph names a file");
         match pair[1].split_once('\n').expect("a block has lines") {

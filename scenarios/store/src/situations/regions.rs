@@ -138,7 +138,7 @@ mod tests {
     fn a_merge_has_a_neighbour() {
         assert_eq!(aimed(&[], &[merge("a", None)]), [split("m"), merge("a", None)]);
         for (into, kept) in [("a", true), ("d", false), ("f", true), ("x", false)] {
-            let expected = merge("c", Some(into).filter(|_| kept));
+            let expected = merge("c", kept.then_some(into));
             assert_eq!(aimed(&["c", "e", "g"], &[merge("c", Some(into))]), [expected]);
         }
     }

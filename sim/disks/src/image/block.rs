@@ -21,11 +21,11 @@ pub struct Block(pub Bytes);
 
 impl Block {
     fn to_text(&self) -> String {
-        STANDARD.encode(lz4_flex::compress(&self.0))
+        STANDARD.encode(lz4_flex::block::compress(&self.0))
     }
 
     fn from_text(text: &str) -> Option<Self> {
-        Some(Self(lz4_flex::decompress(&STANDARD.decode(text).ok()?, BLOCK_BYTES).ok()?.into()))
+        Some(Self(lz4_flex::block::decompress(&STANDARD.decode(text).ok()?, BLOCK_BYTES).ok()?.into()))
     }
 }
 
@@ -76,7 +76,7 @@ mod tests {
         for length in [1, 13, BLOCK_BYTES] {
             let block = Block((0..length).map(|at| (at * at / 7) as u8).collect());
             assert_eq!(read(&json(&block)).as_ref(), Some(&block));
-            let binary = postcard::to_stdvec(&block).expect("a block is plain data");
+            let binary = postcard::to_vec(&block).expect("a block is plain data");
             assert_eq!(postcard::from_bytes(&binary).ok(), Some(block));
         }
         assert!(json(&Block(vec![7; BLOCK_BYTES].into())).len() < 100);

@@ -327,7 +327,7 @@ fn print_costs(comparison: &Comparison, old_name: &str, new_name: &str, percent:
 /// `limit` is the allowed growth as a fraction.
 fn cost_table(per: &str, old_name: &str, new_name: &str, changes: &[Change], limit: f64) -> String {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header([&format!("for each {per}"), old_name, new_name, "change", ""]);
+    table.load_style(presets::NOTHING).set_header([&format!("for each {per}"), old_name, new_name, "change", ""]);
     for change in changes {
         let [old, new] = change.means.map(|mean| format_mean(&change.cost, mean));
         let growth = match change.growth() {

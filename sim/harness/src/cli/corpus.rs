@@ -164,7 +164,7 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
 /// Formats the table of `corpus list`, with one row per saved failure.
 fn failure_table(failures: &[ClassifiedFailure]) -> String {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING);
+    table.load_style(presets::NOTHING);
     table.set_header(["status", "class", "seeds", "steps", "shrunk", "failure"]);
     let numeric_columns = 2..5;
     for column in numeric_columns {

@@ -2,7 +2,7 @@
 
 use std::f64::consts::TAU;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The radius in pixels of the circle that represents one transaction.
 const NODE_RADIUS: f64 = 20.0;
@@ -19,7 +19,7 @@ const LABEL_OFFSET: f64 = 16.0;
 
 /// Renders a cycle with one transaction for each of `reasons`. Reason `n` says why transaction `Tn` must come before
 /// the next one, and the last reason closes the cycle.
-pub fn drawing(reasons: &[String]) -> Markup {
+pub fn drawing(reasons: &[String]) -> Html {
     let count = reasons.len() as f64;
     let radius = (count * RING_RADIUS_PER_NODE).max(RING_RADIUS_MIN);
     let size = format!("{:.0}", 2.0 * (radius + MARGIN));

@@ -3,7 +3,7 @@
 //! The summary, the plan, the commands to repeat the run and the last events are plain HTML, so they work without
 //! JavaScript. An inline script adds the diagram, from JSON that is embedded in the page.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -110,7 +110,7 @@ pub struct Share {
 
 /// Renders a failure's summary as the report's heading. The expected property is styled less prominently than what
 /// happened.
-fn headline(sentence: &Sentence) -> Markup {
+fn headline(sentence: &Sentence) -> Html {
     html! {
         h1 {
             @if let Some(expected) = &sentence.expected { span.promise { (expected) } " " }
@@ -120,7 +120,7 @@ fn headline(sentence: &Sentence) -> Markup {
 }
 
 /// Renders the result of a control run (the same plan without faults). It is in bold if that run also failed.
-pub(crate) fn without_faults(blame: &Blame) -> Markup {
+pub(crate) fn without_faults(blame: &Blame) -> Html {
     html! {
         @for sentence in blame.sentences() {
             @if blame.fails_without_faults() { p { b { (sentence) } } } @else { p.note { (sentence) } }
@@ -129,7 +129,7 @@ pub(crate) fn without_faults(blame: &Blame) -> Markup {
 }
 
 /// Wraps `body` in a complete HTML document, with Reenact's style sheet and a policy that forbids network access.
-pub fn document(title: &str, body: &Markup) -> Markup {
+pub fn document(title: &str, body: &Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -139,7 +139,7 @@ pub fn document(title: &str, body: &Markup) -> Markup {
                 meta http-equiv="Content-Security-Policy" content=(CONTENT_SECURITY_POLICY);
                 link rel="icon" href="data:,";
                 title { (title) }
-                style { (PreEscaped(STYLE_SHEET)) }
+                style { (Html::from_already_escaped_const(STYLE_SHEET)) }
             }
             body { (body) }
         }
@@ -179,8 +179,8 @@ impl Page<'_> {
                 (self.untested_section())
             }
             footer { "Reenact " (self.build) " · trace " (format!("{:016x}", verdict.trace)) }
-            script #data type="application/json" { (PreEscaped(self.diagram_json())) }
-            script { (PreEscaped(DIAGRAM_SCRIPT)) }
+            script #data type="application/json" { (Html::from_already_escaped(self.diagram_json())) }
+            script { (Html::from_already_escaped_const(DIAGRAM_SCRIPT)) }
         };
         document(&title, &body).into_string()
     }
@@ -198,7 +198,7 @@ impl Page<'_> {
     }
 
     /// Renders a note for each historic bug that the plan enables.
-    fn defect_notes(&self) -> Markup {
+    fn defect_notes(&self) -> Html {
         let is_enabled = |id: &str| self.plan.defects.iter().any(|enabled| enabled == id);
         html! {
             @for defect in self.plan.system.defects.iter().filter(|defect| is_enabled(defect.id())) {
@@ -208,7 +208,7 @@ impl Page<'_> {
     }
 
     /// Renders the plan's text with notes above its steps, followed by the commands that repeat the run.
-    fn plan_section(&self) -> Markup {
+    fn plan_section(&self) -> Html {
         let text = AnyPlan { recorded: None, ..self.plan.clone() }.to_string();
 
         // Pair each line with its step number, if it has one. The printer gives each step its own indented line.
@@ -260,7 +260,7 @@ impl Page<'_> {
     }
 
     /// Renders the last few important events as a plain list. If JavaScript is enabled, the diagram replaces it.
-    fn last_events_section(&self) -> Markup {
+    fn last_events_section(&self) -> Html {
         let mut important: Vec<&Moment> = self.history.moments.iter().filter(|moment| moment.matters).collect();
         // A client's response carries the time at which it was printed, which can be earlier than the previous event.
         // So sort by time, but keep the violation last.
@@ -281,7 +281,7 @@ impl Page<'_> {
     }
 
     /// Renders one event as a list item, with its time, process and description.
-    fn list_item(&self, moment: &Moment) -> Markup {
+    fn list_item(&self, moment: &Moment) -> Html {
         let lane = moment.lane.and_then(|lane| self.history.lanes.get(usize::from(lane)));
         html! {
             li.violation[moment.kind == Kind::Violation] {
@@ -304,7 +304,7 @@ impl Page<'_> {
     /// Renders the section that explains why the run is a violation: the checker's property, the earlier events that
     /// the violation contradicts, and the order or cycle of operations. It is empty unless a checker reported the
     /// failure.
-    fn violation_section(&self) -> Markup {
+    fn violation_section(&self) -> Html {
         let contradicted: Vec<_> =
             self.history.moments.iter().filter_map(|moment| Some((moment, moment.contradicted.as_ref()?))).collect();
         let spec = self.plan.system.checker(&self.result.verdict.check);
@@ -333,7 +333,7 @@ impl Page<'_> {
     }
 
     /// Renders the section that shows where the most similar passing run first differs, if such a run was found.
-    fn nearest_pass_section(&self) -> Markup {
+    fn nearest_pass_section(&self) -> Html {
         html! {
             @if let Some(near) = &self.others.nearest_pass {
                 section aria-labelledby="nearest" {
@@ -353,7 +353,7 @@ impl Page<'_> {
 
     /// Renders the section that lists what the run did not test: steps that never took effect, checkers that had
     /// nothing to check, and kinds of faults that never occurred.
-    fn untested_section(&self) -> Markup {
+    fn untested_section(&self) -> Html {
         let stats = &self.result.stats;
         let system = self.plan.system;
 

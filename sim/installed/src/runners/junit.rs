@@ -49,10 +49,10 @@ pub fn parse(cases: &mut Cases, xml: &str) -> Result<(), XmlError> {
         match &event {
             Event::Start(tag) => parser.start_element(cases, tag),
             Event::End(tag) => parser.end_element(cases, tag),
-            Event::Text(text) => parser.append_output(&String::from_utf8_lossy(text)),
-            Event::CData(text) => parser.append_output(&String::from_utf8_lossy(text)),
+            Event::Text(text) => parser.append_output(text),
+            Event::CData(text) => parser.append_output(text),
             Event::GeneralRef(name) => {
-                let entity = format!("&{};", String::from_utf8_lossy(name));
+                let entity = format!("&{};", &**name);
                 parser.append_output(&quick_xml::escape::unescape(&entity).unwrap_or_default());
             }
             Event::Eof if parser.depth == 0 => return Ok(()),
@@ -67,15 +67,15 @@ impl Parser {
     fn start_element(&mut self, cases: &mut Cases, tag: &BytesStart<'_>) {
         self.depth += 1;
         match tag.name().as_ref() {
-            b"testsuite" => self.suites.push(attribute(tag, "name").unwrap_or_default()),
-            b"testcase" => self.start_case(cases, tag),
-            b"failure" | b"error" if self.case.is_none() => {
+            "testsuite" => self.suites.push(attribute(tag, "name").unwrap_or_default()),
+            "testcase" => self.start_case(cases, tag),
+            "failure" | "error" if self.case.is_none() => {
                 let suite = self.suites.last().filter(|name| !name.is_empty());
                 cases.fail_group(suite.map_or("the suite", String::as_str), "");
             }
-            b"failure" | b"error" => self.set_outcome(tag, Failed),
-            b"flakyFailure" | b"flakyError" => self.set_outcome(tag, Tolerated),
-            b"skipped" => self.set_outcome(tag, Skipped),
+            "failure" | "error" => self.set_outcome(tag, Failed),
+            "flakyFailure" | "flakyError" => self.set_outcome(tag, Tolerated),
+            "skipped" => self.set_outcome(tag, Skipped),
             _ => {}
         }
     }
@@ -115,10 +115,10 @@ impl Parser {
     fn end_element(&mut self, cases: &mut Cases, tag: &BytesEnd<'_>) {
         self.depth -= 1;
         match tag.name().as_ref() {
-            b"testsuite" => {
+            "testsuite" => {
                 self.suites.pop();
             }
-            b"testcase" => {
+            "testcase" => {
                 let Some(OpenCase { name, outcome, output }) = self.case.take() else { return };
                 let name = cases.add_from_report(&name, outcome, if outcome == Failed { &output } else { "" });
                 // In JUnit reports, `Tolerated` comes only from a flaky case that passed on a retry.

@@ -51,7 +51,7 @@ fn parse(text: &str) -> Result<u64, DateError> {
     let day = NaiveDate::from_ymd_opt(date.year.into(), date.month.into(), date.day.into());
     let days = u64::try_from(day.ok_or(DateError::Malformed)?.to_epoch_days()).map_err(|_| DateError::OutOfRange)?;
     let seconds_in_day = time.map_or(0, |time| {
-        u64::from(time.hour) * SECONDS_PER_HOUR + u64::from(time.minute) * 60 + u64::from(time.second)
+        u64::from(time.hour) * SECONDS_PER_HOUR + u64::from(time.minute) * 60 + u64::from(time.second.unwrap_or(0))
     });
     let offset_seconds = if let Some(Offset::Custom { minutes }) = offset { i64::from(minutes) * 60 } else { 0 };
     let seconds = (days * SECONDS_PER_DAY + seconds_in_day).saturating_add_signed(-offset_seconds);

@@ -23,7 +23,7 @@ pub(super) fn watch<F: Facts>(run: &Run<Declared<F>>) {
         let Some((kind, holds)) = assertion.result() else { return };
         if assertion.must_hit {
             let runs = if kind == "always" { DEFAULT_RUNS } else { CAMPAIGN_RUNS };
-            let runs = Some(runs).filter(|_| obligations::is_random(&plan));
+            let runs = obligations::is_random(&plan).then_some(runs);
             Subject::Assertion.rows(assertion.name(), holds.is_some(), runs).for_each(|row| recorder.note(row));
         }
         if holds == Some(false) {

@@ -126,7 +126,7 @@ pub(super) fn add_evidence<F: Facts>(
     outcome: &mut Outcome,
 ) {
     let (cluster, stats) = (&installed::<F>().cluster, &outcome.stats);
-    let [soon, late] = [DEFAULT_RUNS, CAMPAIGN_RUNS].map(|runs| Some(runs).filter(|_| is_random(plan)));
+    let [soon, late] = [DEFAULT_RUNS, CAMPAIGN_RUNS].map(|runs| is_random(plan).then_some(runs));
     let mut rows = vec![Row::Limit(Limit::SharedGlobals)];
 
     let is_off = |name: &str| options.without_checks.iter().chain(&plan.without_checks).any(|off| off == name);

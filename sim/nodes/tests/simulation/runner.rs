@@ -110,7 +110,7 @@ async fn main(name: Arc<str>, env: Env<Fact>, behaviour: String) -> io::Result<(
             }
         }
     });
-    for number in 1.. {
+    for number in 1..=u64::MAX {
         env.emit(Fact::Beat { number });
         env.sleep(PAUSE).await;
     }

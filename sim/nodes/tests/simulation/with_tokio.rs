@@ -39,7 +39,7 @@ fn with_any_fact() -> Cluster<Fact> {
 fn with_task<Fut: Future<Output = ()> + Send + 'static>(task: fn(Env<Fact>) -> Fut) -> Cluster<Fact> {
     let server = move |env: Env<Fact>, _| async move {
         spawn(task(env.clone()));
-        for number in 0.. {
+        for number in 0..=u64::MAX {
             env.emit(Fact::Got { number });
             env.sleep(PAUSE).await;
         }

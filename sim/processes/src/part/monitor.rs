@@ -31,10 +31,18 @@ struct Monitor<F: 'static> {
     nodes: Vec<&'static str>,
     /// The names of all processes so far, with the number of their starts.
     starts: BTreeMap<&'static str, u32>,
-    /// The results of this batch that the run needs, by property, process, whether they held, and whether of a fact.
-    results: BTreeMap<(usize, &'static str, bool, bool), (u64, Option<String>)>,
+    /// The number and the error of the latest event in each group of this batch. The run needs no others.
+    results: BTreeMap<Group, (u64, Option<String>)>,
     /// The invariants that have failed.
     violated: BTreeSet<usize>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Group {
+    property: usize,
+    node: &'static str,
+    has_held: bool,
+    is_of_fact: bool,
 }
 
 pub fn serve<F: Facts>(cluster: &'static Definition<F>, mut output: File) -> Outcome {
@@ -98,7 +106,8 @@ impl<F: Facts> Monitor<F> {
             let is_later_violation =
                 result.is_err() && position < self.cluster.invariants.len() && !self.violated.insert(position);
             if !is_later_violation {
-                self.results.insert((position, node, result.is_ok(), fact.is_some()), (number, result.err()));
+                let group = Group { property: position, node, has_held: result.is_ok(), is_of_fact: fact.is_some() };
+                self.results.insert(group, (number, result.err()));
             }
         }
         Ok(())
@@ -131,8 +140,8 @@ impl<F: Facts> Monitor<F> {
     fn take_results(&mut self) -> String {
         let mut results: Vec<_> = std::mem::take(&mut self.results).into_iter().collect();
         results.sort_by_key(|(_, (number, _))| *number);
-        let line = |((position, ..), (number, error)): ((usize, &str, bool, bool), (u64, Option<String>))| {
-            format!("{}\n", json!({ "property": self.properties[position].0, "event": number, "error": error }))
+        let line = |(group, (number, error)): (Group, (u64, Option<String>))| {
+            format!("{}\n", json!({ "property": self.properties[group.property].0, "event": number, "error": error }))
         };
         results.into_iter().map(line).collect()
     }

@@ -3,7 +3,7 @@
 //! Each anomaly gets a section with the operations involved, and a drawing of its dependency cycle if it has one.
 
 use histories::workload::{Anomaly, Report};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::report::{cycle, page::document};
 
@@ -27,7 +27,7 @@ pub fn render(name: &str, result: &str, report: &Report) -> String {
 
 /// Renders one anomaly: its description, the operations involved, and its dependency cycle. `number` makes the HTML id
 /// unique.
-fn anomaly_section(number: usize, report: &Report, anomaly: &Anomaly) -> Markup {
+fn anomaly_section(number: usize, report: &Report, anomaly: &Anomaly) -> Html {
     let id = format!("anomaly-{number}");
     let sentences: Vec<String> = anomaly.cycle.iter().map(|edge| edge.sentence.clone()).collect();
     html! {

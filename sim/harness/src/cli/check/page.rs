@@ -9,7 +9,7 @@ use histories::{
     history::{Action, Moment, Operation},
     verdict::Violation,
 };
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use crate::report::page::document;
 
@@ -42,7 +42,7 @@ pub fn render(name: &str, history: &History, violation: &Violation) -> String {
     let order = violation.order.iter().map(|position| &history.operations[*position]);
 
     let page = html! {
-        style { (PreEscaped(STYLE)) }
+        style { (Html::from_already_escaped_const(STYLE)) }
         header {
             p.kicker { span.class { "not linearizable" } " " (name) }
             h1 { (sentence) }
@@ -77,7 +77,7 @@ pub fn render(name: &str, history: &History, violation: &Violation) -> String {
 
 /// Renders one operation for the list of ordered operations: its position in the history file, its client, and its
 /// action.
-fn operation_item(explainer: &Explainer<'_>, operation: &Operation) -> Markup {
+fn operation_item(explainer: &Explainer<'_>, operation: &Operation) -> Html {
     html! {
         time { (explainer.place(operation.invoked)) } " "
         b { (explainer.client(operation.process)) } " " (action(&operation.action))
@@ -86,7 +86,7 @@ fn operation_item(explainer: &Explainer<'_>, operation: &Operation) -> Markup {
 
 /// Draws an SVG timeline with a row for each client and a bar for each operation in `shown`, which holds indexes into
 /// `history.operations`. Requests and responses are evenly spaced, regardless of their timestamps.
-fn timeline(history: &History, explainer: &Explainer<'_>, shown: &[usize], violation: &Violation) -> Markup {
+fn timeline(history: &History, explainer: &Explainer<'_>, shown: &[usize], violation: &Violation) -> Html {
     let operations = || shown.iter().map(|position| (*position, &history.operations[*position]));
     // An operation whose response comes after the violation is drawn as still open.
     let ended = |operation: &Operation| operation.ended.map(|(end, _)| end).filter(|end| end.event <= violation.event);

@@ -141,7 +141,7 @@ impl Results {
     /// a defect.
     pub fn to_table(&self, system: &AnySystem) -> String {
         let mut table = Table::new();
-        table.load_preset(presets::NOTHING);
+        table.load_style(presets::NOTHING);
         table.set_header(["defect", "found", "seeds", "CPU seconds", "by checker"]);
         let numeric_columns = 2..4;
         for column in numeric_columns {

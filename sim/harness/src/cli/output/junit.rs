@@ -147,7 +147,7 @@ mod tests {
             let event = reader.read_event().expect("the file is well-formed");
             match &event {
                 Event::Start(tag) | Event::Empty(tag) => {
-                    let name = String::from_utf8(tag.name().as_ref().to_vec()).expect("names are UTF-8");
+                    let name = tag.name().as_ref().to_owned();
                     let rule = SCHEMA.iter().find(|rule| rule.0 == name);
                     let (_, parent, required, optional) =
                         rule.unwrap_or_else(|| panic!("`{name}` is not in the schema"));
@@ -156,7 +156,7 @@ mod tests {
                         .attributes()
                         .map(|attribute| {
                             let attribute = attribute.expect("no attribute appears twice");
-                            let key = String::from_utf8(attribute.key.as_ref().to_vec()).expect("names are UTF-8");
+                            let key = attribute.key.as_ref().to_owned();
                             let value =
                                 attribute.normalized_value(XmlVersion::Implicit1_0).expect("the value is escaped");
                             assert!(value.chars().all(is_allowed), "XML has no such character: {value:?}");
@@ -181,7 +181,6 @@ mod tests {
                     open.pop();
                 }
                 Event::Text(words) => {
-                    let words = words.decode().expect("the text is UTF-8");
                     assert!(words.chars().all(is_allowed), "XML has no such character: {words:?}");
                 }
                 Event::Eof => return seen,

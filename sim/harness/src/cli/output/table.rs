@@ -79,7 +79,7 @@ fn scenario_table(tally: &Tally) -> String {
 
     let mut table = Table::new();
     let has_known = !tally.totals.known.is_empty();
-    table.load_preset(presets::NOTHING);
+    table.load_style(presets::NOTHING);
     table.set_header(["scenario"].into_iter().chain(COLUMNS).chain(has_known.then_some(KNOWN)));
     for column in 1..=COLUMNS.len() + usize::from(has_known) {
         table.column_mut(column).expect("the header has this column").set_cell_alignment(CellAlignment::Right);

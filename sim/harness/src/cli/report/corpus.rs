@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     any::{AnySystem, Systems},
@@ -93,7 +93,7 @@ fn status_heading(status: Status) -> &'static str {
 fn failure_article(
     system: &AnySystem,
     ClassifiedFailure { failure, count, status, sightings }: &ClassifiedFailure,
-) -> Markup {
+) -> Html {
     let record = &failure.record;
     let page = [SHRUNK_PAGE, HTML_REPORT_FILE].into_iter().find(|name| failure.dir.join(name).exists());
     let plan = failure.plans().next().map(|(_, plan)| plan);
@@ -129,7 +129,7 @@ fn failure_article(
 
 /// Renders a table of the obligations (things that the system file declares and some run must exercise), each with
 /// whether the campaign met it. Renders nothing if there are none.
-fn obligations_section(obligations: &[Obligation]) -> Markup {
+fn obligations_section(obligations: &[Obligation]) -> Html {
     html! {
         @if !obligations.is_empty() {
             section aria-labelledby="obligations" {
@@ -151,7 +151,7 @@ fn obligations_section(obligations: &[Obligation]) -> Markup {
 /// Renders a table of one kind of target at which the campaign aimed faults, such as the file operations after which it
 /// crashes a machine. For each situation (what the system is doing, such as starting), it lists the targets that were
 /// hit, those that never occurred, and the number not yet tried.
-fn targets_section(explored: &Explored) -> Markup {
+fn targets_section(explored: &Explored) -> Html {
     let id = explored.kind.replace(' ', "-");
     html! {
         section aria-labelledby=(id) {
@@ -180,7 +180,7 @@ fn targets_section(explored: &Explored) -> Markup {
 
 /// Renders a table of the assertions that the programs under test declared, each with its result over the campaign.
 /// Renders nothing if there are none.
-fn assertions_section(summary: &CampaignSummary) -> Markup {
+fn assertions_section(summary: &CampaignSummary) -> Html {
     let assertions = crate::properties::from_evidence(&summary.totals.evidence);
     html! {
         @if !assertions.is_empty() {
@@ -201,7 +201,7 @@ fn assertions_section(summary: &CampaignSummary) -> Markup {
 
 /// Renders the coverage section for one campaign: the distinct states that it reached, its totals, and for random plans
 /// what it never reached.
-fn coverage_section(system: &AnySystem, summary: &CampaignSummary) -> Markup {
+fn coverage_section(system: &AnySystem, summary: &CampaignSummary) -> Html {
     let totals = &summary.totals;
     let expects_full_coverage = summary.campaign.expects_full_coverage(system);
     let gaps = if expects_full_coverage {
@@ -238,7 +238,7 @@ const LABEL_HEIGHT: usize = 16;
 
 /// Draws an SVG bar chart of the number of distinct failures in each campaign, for as many of the latest campaigns as
 /// fit.
-fn failures_chart(campaigns: &[&CampaignSummary]) -> Markup {
+fn failures_chart(campaigns: &[&CampaignSummary]) -> Html {
     let latest = &campaigns[campaigns.len().saturating_sub(CHART_WIDTH / BAR_WIDTH)..];
     let kinds_max = latest.iter().map(|summary| summary.failures.len()).max().unwrap_or(0).max(1);
     let view_box = format!("0 0 {CHART_WIDTH} {CHART_HEIGHT}");
@@ -259,7 +259,7 @@ fn failures_chart(campaigns: &[&CampaignSummary]) -> Markup {
 
 /// Renders the section that compares all campaigns of the corpus: a table of their builds, seeds, failures and states,
 /// and a chart if there are several.
-fn campaigns_section(earlier: &[CampaignSummary], current: Option<&CampaignSummary>) -> Markup {
+fn campaigns_section(earlier: &[CampaignSummary], current: Option<&CampaignSummary>) -> Html {
     let campaigns: Vec<&CampaignSummary> = earlier.iter().chain(current).collect();
     html! {
         section aria-labelledby="trend" {

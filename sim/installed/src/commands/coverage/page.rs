@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use harness::report::page::document;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     text,
@@ -43,7 +43,7 @@ pub fn render(system_name: &str, report: &Report) -> String {
 }
 
 /// Renders the distinct names, sorted, as a collapsed HTML list under `title`. Renders nothing if there are none.
-fn collapsed_list<'a>(title: &str, names: impl Iterator<Item = &'a String>) -> Markup {
+fn collapsed_list<'a>(title: &str, names: impl Iterator<Item = &'a String>) -> Html {
     let names: BTreeSet<_> = names.collect();
     html! {
         @if !names.is_empty() {
@@ -54,7 +54,7 @@ fn collapsed_list<'a>(title: &str, names: impl Iterator<Item = &'a String>) -> M
 
 /// Renders one package as a meter that shows how many of its functions were reached. Expanding it lists the unreached
 /// ones.
-fn package_row(package: &Package) -> Markup {
+fn package_row(package: &Package) -> Html {
     let reached = package.reached_count();
     let total = package.functions.len();
     html! {

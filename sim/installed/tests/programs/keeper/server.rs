@@ -113,7 +113,7 @@ impl Server<'_> {
             return Ok(Err("busy".to_owned()));
         }
         let contents = if is_relayed { &self.answered } else { &self.contents };
-        let ghost = || Some("ghost".to_owned()).filter(|_| after_restart == "invents");
+        let ghost = || (after_restart == "invents").then(|| "ghost".to_owned());
         Ok(Ok(match request.trim_end().split('\t').collect::<Vec<_>>()[..] {
             ["cas", key, old, _] if contents.get(key).is_none_or(|value| value != old) && switch != "careless" => {
                 "0".to_owned()

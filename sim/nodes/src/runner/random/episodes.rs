@@ -253,8 +253,9 @@ impl<'a> Schedule<'a> {
         for (number, at) in times.into_iter().enumerate() {
             let release = Release::new(if number % 2 == 1 && self.menu.has_rollbacks { old } else { new });
             let every = time(&mut self.stream, Nanos::millis(1), Nanos(self.horizon.0 / 4));
-            let every = Some(every).filter(|_| self.stream.ratio(3, 4) || self.menu.limits_outages);
-            let nodes = Some(self.stream.range(1..=self.menu.nodes.len() as u64)).filter(|_| self.stream.ratio(1, 3));
+            let every = (self.stream.ratio(3, 4) || self.menu.limits_outages).then_some(every);
+            let nodes = self.stream.range(1..=self.menu.nodes.len() as u64);
+            let nodes = self.stream.ratio(1, 3).then_some(nodes);
             let victim = self.menu.nodes[0].clone();
             // Steps that follow this note overlap with the upgrade.
             let steps = vec![(Nanos::ZERO, Action::Note {}), (Nanos::ZERO, Action::Upgrade { release, every, nodes })];

@@ -188,7 +188,7 @@ fn filter(it: &mut Episode<'_>) -> Steps {
     let message = it.stream.pick(&it.menu.messages).map(|kind| MessageKind::new(*kind));
     let node = Some(it.node());
     let (from, to) = one_of(it.stream, &[(node.clone(), None), (None, node), (None, None)]);
-    let delay = Some(time(it.stream, Nanos(it.lasting.0 / 16), it.lasting)).filter(|_| action == Delay);
+    let delay = (action == Delay).then_some(time(it.stream, Nanos(it.lasting.0 / 16), it.lasting));
     let count = one_of(it.stream, &[None, None, Some(1), Some(3)]);
     one(Action::Filter { action, message, from, to, delay, count, lasting: Some(it.lasting) })
 }

@@ -153,7 +153,7 @@ fn write_thread_dirents(thread_ids: impl Iterator<Item = u32>, dirents: &mut [u8
     /// The size of each generated entry, which leaves room for any 32-bit number as its name.
     const DIRENT_BYTES: usize = 32;
 
-    let mut free_dirents = dirents.chunks_exact_mut(DIRENT_BYTES);
+    let mut free_dirents = dirents.as_chunks_mut::<DIRENT_BYTES>().0.iter_mut();
     let mut length = 0;
     let mut add = |name: fmt::Arguments<'_>| {
         let Some(dirent) = free_dirents.next() else { return };
