@@ -19,7 +19,9 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` and
 /// `sharing.rs` keep results that are the same whichever run has made them.
 const GLOBAL_STATE: &[&str] = &[
-    "sim/nodes/src/cluster/commands.rs",
+    "sim/cluster/src/test.rs",
+    // Each of these parts is a program of its own.
+    "sim/processes/src/part/",
     "sim/nodes/src/cluster/system.rs",
     "sim/nodes/src/cluster/unserved.rs",
     "sim/nodes/src/allocator.rs",

@@ -54,7 +54,10 @@ impl Workspace {
 
     pub fn manifests(&self) -> impl Iterator<Item = &File> {
         // An example with a workspace of its own is a program of a user.
-        self.files.iter().filter(|file| file.path.ends_with("/Cargo.toml") && !file.text.contains("\n[workspace]\n"))
+        let all = self.files.iter().filter(|file| file.path.ends_with("/Cargo.toml"));
+        let roots = all.clone().filter(|file| file.text.lines().any(|line| line == "[workspace]"));
+        let examples: Vec<&str> = roots.map(|file| file.path.trim_end_matches("Cargo.toml")).collect();
+        all.filter(move |file| !examples.iter().any(|example| file.path.starts_with(example)))
     }
 
     pub fn lockfile(&self) -> Option<&File> {

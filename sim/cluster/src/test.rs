@@ -59,7 +59,7 @@ impl Simulation {
     }
 }
 
-/// What the cargo that runs this test knows about its workspace.
+/// The workspace of the cargo that runs this test.
 #[derive(Debug)]
 pub struct Workspace {
     /// The target directory, or `target` without a cargo.

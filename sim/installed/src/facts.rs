@@ -247,13 +247,13 @@ impl Fact {
             }
             Self::AssertionHeld { message: text, .. }
             | Self::AssertionFailed { message: text, .. }
-            | Self::Event { name: text, .. }
             | Self::FailpointReached { name: text }
             | Self::FileWritten { path: text }
             | Self::MessageSent { to: text }
             | Self::MessageReceived { from: text }
             | Self::Excused { from: text, .. }
             | Self::CommandBegan { name: text } => format!("<{}> {text}", self.name()),
+            Self::Event { name, details } => format!("<event> {name} {details}").trim_end().to_owned(),
             Self::Judged { objection, .. } => format!("<judged> {objection}"),
             Self::PowerLost { changes, lost } => format!("<loses power, and {lost} of {changes} unsynced writes>"),
             Self::AdminStep { name, step, does } => format!("<admin-step> {name} {step}: {does}"),

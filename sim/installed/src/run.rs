@@ -399,7 +399,7 @@ pub fn serve(run_other_purpose: fn(&Plan<Installed>, &Job) -> std::convert::Infa
                 Err(_) => unreachable!("only a run that has begun ends in another way"),
             },
             Purpose::RecordingBaseline => {
-                respond_and_exit(&workloads::monitor::baseline::record_inside(&resolve_plan(&plan, job), job))
+                respond_and_exit(&controls::monitor_baseline::record_inside(&resolve_plan(&plan, job), job))
             }
             _ => match run_other_purpose(&resolve_plan(&plan, job), job) {},
         }

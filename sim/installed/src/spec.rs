@@ -115,6 +115,8 @@ pub struct ParsedSystem {
     pub named_scenarios: Vec<scenarios::NamedScenario>,
     /// The messages of the JSON log lines that count as events.
     pub facts: Vec<String>,
+    /// Whether a fault can excuse a panic.
+    pub excuses_panics: bool,
     /// The Rust crates in which plans hold and stall threads. If it is empty, the search chooses.
     pub crates: Vec<String>,
     /// Patterns for log lines that fail a run. `*` matches any text.

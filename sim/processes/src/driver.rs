@@ -197,7 +197,7 @@ impl Prepared {
         } else if TAKE_SYSTEM_OPTION.contains(&command.as_str()) && !words.contains(&"--as-recorded".into()) {
             words.extend(["--system".into(), self.system().into()]);
         }
-        if command == "run" && !words.contains(&"--out".into()) {
+        if ["run", "replay"].contains(&command.as_str()) && !words.contains(&"--out".into()) {
             words.extend(["--out".into(), self.directory.join("plans").into()]);
         }
         Ok(words)
@@ -211,7 +211,7 @@ impl Prepared {
     }
 
     fn run(&self, arguments: &[OsString], expectation: Expectation<'_>) -> String {
-        // Nobody sees the progress before the end.
+        // The output appears only at the end, so it needs no progress.
         let mut command = self.command(arguments);
         let output = expectation.prepare(&mut command).env("REENACT_PROGRESS", "24h").stdin(Stdio::null()).output();
         let output = output.unwrap_or_else(|error| panic!("cannot run `{}`: {error}", self.program.display()));

@@ -320,6 +320,7 @@ impl<F: Facts> Writer<'_, F> {
         let keys = [
             ("time", quoted(&self.fault_phase().to_string())),
             ("recovery", quoted(&recovery.to_string())),
+            ("excuse-panics", false.to_string()),
             ("facts", list(F::kinds().iter().map(|kind| kind.name))),
             ("crates", if cluster.crates.is_empty() { list(&workspace.crates) } else { list(&cluster.crates) }),
             ("with-faults", list(disk_errors.iter().filter(|_| has_disk_errors))),

@@ -46,7 +46,11 @@ mod any_fact;
 mod simulator;
 
 #[cfg(feature = "test")]
-pub use cluster::{Call, Checked, Event, Me, Script, Tolerate, action::Action, check};
+pub use cluster::{
+    Call, Checked, Event, Me, Script, Tolerate,
+    action::{self, Action},
+    check,
+};
 pub use env::{
     BoxFuture, Bytes, Clock, Connection, Delivery, Disk, Env, EventSink, FRAME_BYTES_MAX, File, FrameReceiver,
     FrameSender, Instant, Listener, Net, Open, Points, Rng, Stat, Task, memory, read_exact_at, real,

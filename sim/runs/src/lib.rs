@@ -1,4 +1,4 @@
-//! What one run of any system needs: its plan, its events, the checkers and the verdict.
+//! The parts of one run of any system: its plan, its events, the checkers and the verdict.
 //!
 //! ```text
 //!  seed --scenario--> Plan --System::run--> events --checkers--> Verdict

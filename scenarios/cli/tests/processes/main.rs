@@ -7,7 +7,11 @@ mod server;
 
 use std::{process::Command, time::Duration};
 
-use cluster::{Checked, Event, Script, Tolerate, action::Action, check};
+use cluster::{
+    Checked, Event, Script, Tolerate,
+    action::{Action, DiskFault},
+    check,
+};
 use env::Delivery;
 use harness::plan::{Nanos, Node, On};
 use server::{Bug, ask};
@@ -71,6 +75,35 @@ fn a_panic_in_any_thread_or_in_an_invariant_fails() {
     with_keys(server(Some(Bug::PanicsInThread))).scenario("s", power_loss).test_command(ONCE, 1, "no second start");
     let cluster = with_keys(server(None)).invariant("asserts", || (), |(), _| panic!("not so"));
     cluster.scenario("s", power_loss).test_command(ONCE, 1, "asserts/violated");
+}
+
+#[test]
+fn a_disk_error_excuses_no_panic() {
+    let error = |plan: &mut Script| {
+        let (node, kind, count) = (Node::new("server-1"), DiskFault::WriteEio, Some(1));
+        plan.wait(SECOND)
+            .step(Action::DiskFault { node, kind, count, path: None, delay: None, lasting: None })
+            .wait(SECOND);
+    };
+    for (bug, status, text) in [(None, 0, "1 pass"), (Some(Bug::PanicsOnError), 1, "Input/output error")] {
+        with_keys(server(bug)).tolerates([Tolerate::DiskErrors]).scenario("s", error).test_command(ONCE, status, text);
+    }
+}
+
+#[test]
+fn a_client_may_need_several_calls_to_find_the_server() {
+    async fn ask_sometimes(env: &env::Env<Fact>, request: String) -> std::io::Result<Option<u64>> {
+        env.sleep(SECOND / 1000).await;
+        if env.rng.below(3) == 0 { ask(env, request).await } else { Err(std::io::Error::other("not the leader")) }
+    }
+    let cluster = server(None).linearizable(
+        2,
+        |env, _| env,
+        |env, key| Box::pin(ask_sometimes(env, format!("{key}"))),
+        |env, key, value| Box::pin(async move { ask_sometimes(env, format!("{key}={value}")).await.map(drop) }),
+    );
+    // So many calls fail that a run can be unarmed. None may be a violation.
+    cluster.scenario("s", power_loss).test_command("run s --seeds 1..10", 0, "10 runs: ");
 }
 
 #[test]
@@ -227,9 +260,7 @@ fn a_scenario_for_madsim_cannot_pass_here() {
     );
 }
 
-#[test]
-#[ignore = "other tests run it"]
-fn with_a_variable() {
+fn test_with_a_variable() {
     let bug = std::env::var("HAS_BUG").is_ok_and(|value| value == "it's $o").then_some(Bug::CountInStatic);
     server(bug)
         .invariant("counts-up", || 0, counts_up)
@@ -238,11 +269,11 @@ fn with_a_variable() {
         .test();
 }
 
-/// Returns whether that test passes with one more variable, and its output.
+/// Runs that function as a test of its own. Returns whether it passes with one more variable, and its output.
 fn run_test_with(name: &str, value: &str) -> (bool, String) {
     let mut command = Command::new(std::env::current_exe().unwrap());
     let output = command
-        .args(["--exact", "--ignored", "with_a_variable"])
+        .args(["--exact", "the_test_passes_variables_on_and_never_skips"])
         .env("REENACT_SEEDS", "1")
         .env(name, value)
         .output()
@@ -252,8 +283,11 @@ fn run_test_with(name: &str, value: &str) -> (bool, String) {
 
 #[test]
 fn the_test_passes_variables_on_and_never_skips() {
+    if ["REENACT_SEEDS", "REENACT_PART"].into_iter().any(|name| std::env::var_os(name).is_some()) {
+        return test_with_a_variable();
+    }
     let (passed, text) = run_test_with("OTHER", "");
-    assert!(passed && text.contains("with_a_variable, on real processes"), "{text}");
+    assert!(passed && text.contains("never_skips, on real processes"), "{text}");
 
     let (passed, text) = run_test_with("HAS_BUG", "it's $o");
     assert!(!passed && text.contains("counts-up/violated"), "{text}");

@@ -21,6 +21,7 @@ pub enum Bug {
     NoSync,
     CountInStatic,
     PanicsInThread,
+    PanicsOnError,
     RenamesField,
     SilentAfterRestart,
     RefusesKeyAfterRestart,
@@ -70,7 +71,9 @@ fn answer(mut stream: TcpStream, bug: Option<Bug>, has_restarted: bool) -> io::R
         }
         (None, _) => FILES.lock().map(|_guard| load(&request)).unwrap()?,
         (Some((key, value)), _) => {
-            FILES.lock().map(|_guard| store(key, value, bug)).unwrap()?;
+            let stored = FILES.lock().map(|_guard| store(key, value, bug)).unwrap();
+            assert!(stored.is_ok() || bug != Some(Bug::PanicsOnError), "{}", stored.unwrap_err());
+            stored?;
             tracing::info!(key, "stored");
             String::new()
         }

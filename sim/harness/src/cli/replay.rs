@@ -124,6 +124,9 @@ pub struct Args {
     /// Stops at the first failure
     #[arg(long, requires = "seeds")]
     fail_fast: bool,
+    /// Directory for the plan and the report of a failure with another seed
+    #[arg(long, value_name = "DIR", default_value = "target/reenact/replay")]
+    out: PathBuf,
     /// Prints one JSON object
     #[arg(long, conflicts_with_all = ["timeline", "smallest_loss", "stop_at"])]
     json: bool,

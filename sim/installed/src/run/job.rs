@@ -21,12 +21,7 @@ use super::{
     phases::ScriptInputs,
     state::{self, Stop},
     test::{bytecode, compile, sharing, survey},
-    workloads::{
-        self,
-        monitor::baseline::{self, Baseline},
-        operations::ExpectedState,
-        test::compile_error::CompileError,
-    },
+    workloads::{self, monitor::Baseline, operations::ExpectedState, test::compile_error::CompileError},
     world::{World, workload::WorkloadStates},
 };
 use crate::{
@@ -162,7 +157,7 @@ impl Job {
                 _ => Ok(Bytecode::default()),
             },
             baseline: match purpose {
-                Purpose::Test => baseline::for_plan(plan, as_ordinary_user, limit),
+                Purpose::Test => super::controls::monitor_baseline::for_plan(plan, as_ordinary_user, limit),
                 _ => Ok(Baseline::default()),
             },
             final_disks: FinalDisks::Dropped,

@@ -101,6 +101,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("run", "rolling", "`true`", "`false`: an upgrade stops all machines before it starts any of them in the other release"),
     ("run", "template", "each run draws one", "runs only this test template"),
     ("run", "disk", "`ext4`", "the disk model, which decides what survives a power loss; given a list, each run picks one"),
+    ("run", "excuse-panics", "`true`", "`false`: a panic fails the run even if an injected error or a lost peer explains it"),
     ("run", "alarms", "", "messages that must never appear in a log; `*` matches any text"),
     ("run", "known", "", "known failures, as words of their fingerprints; `*` matches any text, and ` when CAUSE` may follow"),
     ("run", "disk-space", "`1GiB`", "the size limit for all files, and for all writes since the last power loss"),

@@ -82,7 +82,9 @@ fn run_in_child<F: Facts>(mut cluster: Definition<F>, command: Option<(&str, Exp
     }
 
     let run = |mut arguments: Vec<OsString>, expectation: Expectation<'_>| {
-        if arguments.first().is_some_and(|command| command == "run") && !arguments.contains(&"--out".into()) {
+        if arguments.first().is_some_and(|command| command == "run" || command == "replay")
+            && !arguments.contains(&"--out".into())
+        {
             arguments.extend(["--out".into(), simulation.directory(&test::Workspace::read()).into()]);
         }
         let output = selection

@@ -172,7 +172,7 @@ fn a_scenario_fails_or_proves_nothing_if_its_facts_never_come() {
 fn a_mistake_names_its_remedy() {
     let unknown_node = |plan: &mut Script| _ = plan.pause("sever", SECOND);
     for (cluster, remedy) in [
-        (Cluster::new(), "call `nodes` or `node`"),
+        (Cluster::new(), "call `processes` or `nodes`"),
         (Cluster::new().node("server", serve), "call `linearizable` or `invariant`"),
         (plain().node("server", serve), "already taken"),
         (plain().nodes("a b", 1..=2, serve), "use letters"),

@@ -40,7 +40,7 @@ fn duration(word: &str) -> Duration {
 }
 
 fn answer<T>(result: std::io::Result<T>, show: impl FnOnce(T) -> String) -> String {
-    result.map_or_else(|error| error.kind().to_string().replace("uncategorized error", "EIO"), show)
+    result.map_or_else(|error| error.kind().to_string().replace("input/output error", "EIO"), show)
 }
 
 impl Script {

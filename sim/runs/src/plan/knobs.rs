@@ -345,7 +345,7 @@ impl Field for Between {
 ///     /// The time between two heartbeats.
 ///     HEARTBEAT "heartbeat": Nanos = Nanos::millis(100), Nanos::millis(1) => Nanos::secs(60);
 /// }
-/// assert_eq!(harness::plan::Knobs::default().get(HEARTBEAT), Nanos::millis(100));
+/// assert_eq!(runs::plan::Knobs::default().get(HEARTBEAT), Nanos::millis(100));
 /// ```
 #[macro_export]
 macro_rules! knobs {

@@ -3,7 +3,7 @@
 //! On the recorded build, that seed fails, so the replay is a single run. If it does not, something has changed: a
 //! binary, a script, an image or a variable. This rule needs no list of those, and so cannot overlook one.
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::{collections::BTreeMap, io};
 
 use serde_json::{Value, json};
 
@@ -22,9 +22,6 @@ use crate::{
     verdict::Class,
     version,
 };
-
-/// The directory for the plan and the report of a failure with another seed.
-const OUT_DIRECTORY: &str = "target/reenact/replay";
 
 /// The test of a plan whose own seed did not fail.
 pub struct Pending {
@@ -135,7 +132,7 @@ pub fn report(
     entry["notes"] = json!(Vec::from_iter(test.regression.outdated_seed.as_deref().into_iter().chain(notes.lines())));
     if let Some(done) = runs.first_failure() {
         let plan = test.regression.with_seed(done.number);
-        match save::save_failure(Path::new(OUT_DIRECTORY), &plan, done, &version::build_id()) {
+        match save::save_failure(&args.out, &plan, done, &version::build_id()) {
             Ok(files) => notes += &failure_text::follow_up_commands(plan.system, done.result.verdict.class, &files),
             // A read-only checkout must still get the status of the failure.
             Err(error) => notes += &format!("the failing plan was not saved: {error:#}\n"),

@@ -35,7 +35,7 @@ pub struct Faults {
     /// Slows all links down while programs send messages in a tight loop.
     throttle: Throttle,
     /// The positions of the `disk-fault` steps since all faults last ended.
-    pub disk_fault_steps: Vec<usize>,
+    disk_fault_steps: Vec<usize>,
     /// The simulated time until which no step may inject a fault.
     suspended_until_ns: u64,
     /// Whether any step of the plan has begun.
@@ -259,6 +259,16 @@ impl Faults {
         }
         run.cluster.remove_disk_faults();
         self.disk_fault_steps.clear();
+    }
+
+    /// Notes that the `disk-fault` step at `position` has taken effect.
+    pub fn note_disk_fault(&mut self, position: usize) {
+        self.disk_fault_steps.push(position);
+    }
+
+    /// Returns the positions of those steps since all faults last ended.
+    pub fn disk_fault_steps(&self) -> &[usize] {
+        &self.disk_fault_steps
     }
 
     /// Keeps steps from injecting faults for `duration`, for example because a program asked for that. During the fault

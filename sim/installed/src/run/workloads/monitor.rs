@@ -3,7 +3,7 @@
 //! The run appends events to a file, and the program prints results. `docs/monitor.md` has the protocol. The program
 //! runs on the operator's machine, so it repeats exactly, and no fault reaches it.
 
-pub mod baseline;
+mod baseline;
 mod recovery;
 
 use std::{collections::BTreeMap, fs::File, io::Write as _, process::ExitStatus};
@@ -12,6 +12,7 @@ use harness::{check::Violation, event::NodeId, plan::Nanos, recorder::Stamp, ver
 use machine::cluster::ProgramId;
 use serde::Deserialize;
 
+pub use self::baseline::Baseline;
 use super::{WorkloadKind, include_if};
 use crate::{
     log_tail::display_line,
@@ -186,7 +187,7 @@ fn send_events(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Waits until the program has evaluated all events so far.
-fn catch_up(world: &mut World<'_>) -> Result<(), Stop> {
+pub fn catch_up(world: &mut World<'_>) -> Result<(), Stop> {
     send_events(world)?;
     let (sent, until_ns) = (world.state::<Running>().sent, world.deadline_after(TIMEOUT));
     world.run_until(until_ns, &|world| world.state::<Running>().seen >= sent)?;

@@ -21,7 +21,7 @@ pub fn admit_victims(world: &World<'_>, new: &[usize]) -> Result<(), NoEffect> {
     let World { run, servers, faults, .. } = world;
     let Some(out_max) = run.system.limits.out_max else { return Ok(()) };
     // A disk fault has no end, so it counts until the next `heal`.
-    let lasting = faults.active_steps().chain(faults.disk_fault_steps.iter().copied());
+    let lasting = faults.active_steps().chain(faults.disk_fault_steps().iter().copied());
     let faulted: BTreeSet<usize> = lasting
         .flat_map(|position| victims(world, &run.plan.steps[position].action, run.target_node(position)))
         .collect();

@@ -296,7 +296,7 @@ fn apply_action(
                 DiskFault::SyncEio => Effect::SyncFails,
                 DiskFault::Stall => Effect::SyncStalls,
             };
-            world.faults.disk_fault_steps.push(position);
+            world.faults.note_disk_fault(position);
             return Ok(inject_disk_fault(&mut world.run, node, effect, *skip, *count).map(drop));
         }
         Action::DiskFull { lasting, .. } => {

@@ -50,6 +50,7 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("node", &["older"], Coverage::Declared(ObligationKind::Upgrade, "older = ['old']")),
     ("client", &["programs"], Coverage::Exempt("each run starts them, and fails if they do")),
     ("run", &["with-faults", "without-faults", "at-most-out", "crates"], SHAPES_PLANS),
+    ("run", &["excuse-panics"], PLAIN_SETTING),
     ("run", &["facts"], Coverage::Declared(ObligationKind::Fact, "[run]\nfacts = ['a']")),
     ("admin", &["may-refuse", "keeps-majority"], PART_OF_ADMIN_TABLE),
     ("do", &["rest"], PART_OF_ADMIN_TABLE),

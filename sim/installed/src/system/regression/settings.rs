@@ -69,6 +69,7 @@ impl ChangeContext<'_> {
             // The property that failed must have a result again, and the steps must take effect.
             ["monitor", "invariants" | "eventually" | "sometimes"] | ["run", "facts"] => true,
             ["monitor", ..] if is_added => true,
+            ["run", "excuse-panics"] => !current.excuses_panics,
             ["workload", operations::NAME, "generate" | "learn" | "files" | "avoid"] => true,
             // The `needs` module compares these by their meaning, or notices when they relax a checker.
             ["choices", _] | ["run", "time" | "disk" | "alarms" | "known"] | ["client", "linearizable"] => true,

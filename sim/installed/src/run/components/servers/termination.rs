@@ -318,6 +318,9 @@ impl Servers {
         manner: ExitManner,
         reason: &str,
     ) {
+        if !context.run.system.excuses_panics && context.logs.has_panic(node) {
+            return;
+        }
         let server = &self.by_node[node];
         let policy = context.run.system.nodes[node].restart;
         let now_ns = context.run.now_ns();

@@ -55,7 +55,8 @@ impl Servers {
                     if message.contains(failpoints::UNSUPPORTED_RETURN)
                         && failpoints::current(context.run, node).is_some() => {}
                 ThreadFailure::Panic { message, .. }
-                    if self.has_given_up(context, node, ExitManner::Crash, &message) =>
+                    if context.run.system.excuses_panics
+                        && self.has_given_up(context, node, ExitManner::Crash, &message) =>
                 {
                     self.by_node[node].tolerated_panic_start = Some(context.run.start_count(node));
                     context.run.record_notice(Notice::ExcusedPanic, node, &message);

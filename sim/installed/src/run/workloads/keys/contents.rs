@@ -403,7 +403,7 @@ fn read_each_key(
         node: node_name.clone(),
     };
 
-    let mut failures = 0;
+    let (mut failures, mut began_ns) = (0, world.now_ns());
     while !progress.keys_to_read.is_empty() {
         let client = match from {
             ReadFrom::Client { restarts_on_failure } => {
@@ -422,7 +422,7 @@ fn read_each_key(
             match reply {
                 Ok(value) => {
                     let Some(key) = progress.keys_to_read.pop_first() else { break };
-                    failures = 0;
+                    (failures, began_ns) = (0, world.now_ns());
                     let value = normalize_value(&json_to_text(&value));
                     if value.is_empty() {
                         progress.contents.remove(&key);
@@ -430,7 +430,8 @@ fn read_each_key(
                         progress.contents.insert(key, value);
                     }
                 }
-                Err(error) if failures == READ_RETRIES_MAX => return Ok(Err(ReadError::Operation(error))),
+                Err(_) if super::requests::is_still_routing(world, began_ns, failures) => failures += 1,
+                Err(error) if failures >= READ_RETRIES_MAX => return Ok(Err(ReadError::Operation(error))),
                 Err(_) => failures += 1,
             }
         }

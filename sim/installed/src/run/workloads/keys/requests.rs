@@ -2,6 +2,8 @@
 //!
 //! Unlike the random operations of the fault phase, each of these lets simulated time pass until the client responds.
 
+use harness::plan::Nanos;
+
 use super::{
     client_id, key_clients_mut,
     state::{KeyClients, QueryClient},
@@ -29,11 +31,16 @@ pub fn request_on_node(
     key: &str,
     node: usize,
 ) -> Result<Result<String, OperationError>, Stop> {
-    let value =
-        if kind == KeyOperation::Write { Some(key_clients_mut(world).generator().unique_value(client)) } else { None };
-    let what = RequestAction::Key { kind, key: key.to_owned(), value, old: None };
-    let reply = request_one(world, client_id(client), what, node)?;
-    Ok(reply.map(|value| json_to_text(&value)))
+    let (began_ns, mut failures) = (world.now_ns(), 0);
+    loop {
+        let value = (kind == KeyOperation::Write).then(|| key_clients_mut(world).generator().unique_value(client));
+        let what = RequestAction::Key { kind, key: key.to_owned(), value, old: None };
+        let reply = request_one(world, client_id(client), what, node)?;
+        if reply.is_ok() || !is_still_routing(world, began_ns, failures) {
+            return Ok(reply.map(|value| json_to_text(&value)));
+        }
+        failures += 1;
+    }
 }
 
 /// Tries a read, write or removal of `key` on each node that stores data, until one succeeds, because replicas may
@@ -52,6 +59,13 @@ pub fn request_on_any_node(
         }
     }
     Ok(Err(first_error.expect("a machine has data")))
+}
+
+/// Whether to repeat a failed call at once. A client with `routes` may need several to find the right machine.
+pub fn is_still_routing(world: &mut World<'_>, began_ns: u64, failures: u32) -> bool {
+    const CALLS_MAX: u32 = 50;
+    const TIME_MAX: Nanos = Nanos::secs(2);
+    world.system().client.routes && failures < CALLS_MAX && world.now_ns() - began_ns < TIME_MAX.0
 }
 
 /// Has a client compare-and-set `key` through `node`, from the value `expected` to a new unique value, and waits for
