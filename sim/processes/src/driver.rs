@@ -120,8 +120,9 @@ fn prepare<F: Facts>(
     // Two files of one package may have tests of the same name.
     let binary = of_main.test.rsplit_once('-').filter(|_| simulation.is_some());
     directory.push(format!(".{}", binary.map_or("processes", |(name, _hash)| name)));
-    let directory =
-        std::path::absolute(directory).map_err(|error| format!("cannot find the current directory: {error}"))?;
+    // Plans record this directory. A relative one is also right in another checkout.
+    let current = std::env::current_dir().map_err(|error| format!("cannot find the current directory: {error}"))?;
+    let directory = Path::new(&directory).strip_prefix(current).unwrap_or(directory.as_ref()).to_owned();
 
     let file = SystemFile::new(cluster, simulation, &workspace, defects)?;
     let mut links = vec![(system_file::TEST_LINK.to_owned(), own_path)];

@@ -102,7 +102,7 @@ fn a_client_may_need_several_calls_to_find_the_server() {
         |env, key| Box::pin(ask_sometimes(env, format!("{key}"))),
         |env, key, value| Box::pin(async move { ask_sometimes(env, format!("{key}={value}")).await.map(drop) }),
     );
-    // So many calls fail that a run can be unarmed. None may be a violation.
+    // A run in which this many calls fail can be unarmed, but it is no violation.
     cluster.scenario("s", power_loss).test_command("run s --seeds 1..10", 0, "10 runs: ");
 }
 
