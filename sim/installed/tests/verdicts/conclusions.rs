@@ -206,7 +206,7 @@ fn a_regression_test_follows_its_case_to_another_number() {
     };
     write_rows("[0, 1]");
     let (_, report) = folder.run(&["test", "--seed", "1", "--delay", "0s", "--", "python3", "-Bm", "unittest"]);
-    let plan = report.lines().rev().find_map(|line| line.split_once("reenact replay ")).expect(&report).1;
+    let plan = report.lines().rev().find_map(|line| line.split_once(" replay ")).expect(&report).1;
     fs::copy(folder.path(plan), folder.path("kept.toml")).unwrap();
     write_rows("[1, 0, 1]");
     expect(folder.run(&["replay", "kept.toml", "--present"]), 1, &[Prints("test_1")]);

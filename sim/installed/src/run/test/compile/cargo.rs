@@ -125,9 +125,15 @@ impl Metadata {
         for package in &self.packages {
             // With `--target`, the profile directories lie one level deeper, so search both levels.
             let profiles = list_directory(build_directory).flat_map(|path| list_directory(&path).chain([path]));
-            let units = profiles.flat_map(|profile| list_directory(&profile.join(".fingerprint")));
-            let package_units = units.filter(|unit| without_hash(file_name(unit)) == Some(&package.name));
-            for file in package_units.flat_map(|unit| list_directory(&unit)) {
+            let units = profiles.flat_map(|profile| {
+                // A tested project may pin a toolchain that keeps all fingerprints in one directory.
+                let flat = list_directory(&profile.join(".fingerprint"))
+                    .filter(|unit| without_hash(file_name(unit)) == Some(&package.name));
+                list_directory(&profile.join("build").join(&package.name))
+                    .map(|unit| unit.join("fingerprint"))
+                    .chain(flat)
+            });
+            for file in units.flat_map(|unit| list_directory(&unit)) {
                 if file_name(&file).starts_with("run-build-script") {
                     // Another cargo process may have removed the file already.
                     let _ = fs::remove_file(file);
