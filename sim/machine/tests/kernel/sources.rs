@@ -79,6 +79,9 @@ pub fn control(variant: &str) {
 
 /// Uses every source of variation, and prints what it can see of them.
 pub fn probe() -> io::Result<()> {
+    // Once any machine has used a socket, a `close` soon gives the harness a turn, which ends in a new choice of a
+    // thread. This waits for the turn that the start of the program causes.
+    thread::sleep(Duration::from_millis(1));
     let order = &Mutex::new(String::new());
     let work = |name: char| {
         for _ in 0..8 {
