@@ -102,8 +102,8 @@ fn a_client_may_need_several_calls_to_find_the_server() {
         |env, key| Box::pin(ask_sometimes(env, format!("{key}"))),
         |env, key, value| Box::pin(async move { ask_sometimes(env, format!("{key}={value}")).await.map(drop) }),
     );
-    // A run in which this many calls fail can be unarmed, but it is no violation.
-    cluster.scenario("s", power_loss).test_command("run s --seeds 1..10", 0, "10 runs: ");
+    // One run is unarmed, because too few of its writes succeed.
+    cluster.scenario("s", power_loss).test_command("run s --seeds 1..10", 0, "10 runs: 9 pass, 1 unarmed");
 }
 
 #[test]
