@@ -1,5 +1,5 @@
-//! Tests overlays on a host whose tmpfs appears not to support `user.*` attributes. `ci/jobs/old-kernel` tests a host
-//! that really lacks them.
+//! Tests hosts that appear to refuse overlays, or whose tmpfs appears not to support `user.*` attributes.
+//! `ci/jobs/old-kernel` tests a host that really lacks those attributes.
 
 use std::{fs, path::Path, process::Command};
 
@@ -12,6 +12,17 @@ const CHECK: &str = "set -e; cd node_modules; rm -r out; mkdir out\n\
                      ls -d /machine/overlays/on-disk/*/upper/out\n\
                      for round in 1 2 3; do echo > a; stat -c %i a; mv a b; echo > c; stat -c %i c; rm c; done > inodes\n\
                      [ $(sort -u inodes | wc -l) = 6 ]";
+
+#[test]
+fn a_host_without_overlays_runs_no_baseline() {
+    let place = Place::new();
+    let test = ["test", "--seed", "1", "--delay", "0s", "--", "true"];
+    succeed(Command::new(place.program()).args(test).current_dir(place.work()));
+
+    let mut command = Command::new(place.compile("refuse"));
+    command.arg(format!("{}:{}", libc::SYS_mount, libc::MS_NODEV)).arg(place.program());
+    assert_contains(&expect(command.args(test).current_dir(place.work()), 3), &["modprobe overlay"]);
+}
 
 #[test]
 fn overlays_fall_back_to_a_disk_and_clean_up_after_a_killed_command() {

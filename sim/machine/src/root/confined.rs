@@ -30,6 +30,9 @@ const LAYERS_DIR: &str = ".reenact";
 /// A directory in memory in which a confined command can leave files. It disappears with the command's namespace.
 pub const MEMORY_DIR: &str = "/.reenact/memory";
 
+const NO_OVERLAYS: &str = "this host refuses overlay mounts, which hide its sockets; run `sudo modprobe overlay`, and \
+                           allow such mounts in AppArmor or SELinux";
+
 /// Builds the file system for a confined command, and makes it this process's root.
 ///
 /// Writes to the `writable` directories reach the host, and writes to the `scratch` directories go to overlays, which
@@ -47,8 +50,13 @@ pub fn build(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<Overla
 
     set_up_dev_and_proc()?;
     sys.mount_read_only(&staged("sys"))?;
+    let mut has_overlays = false;
     for directory in bind_host_directories(&REPLACED_DIRS)? {
-        seal(&directory, &staged(LAYERS_DIR))?;
+        has_overlays |= !seal(&directory, &staged(LAYERS_DIR))?.is_empty();
+    }
+    // Masks alone would miss every socket that a server creates while the command runs.
+    if !has_overlays {
+        return Err(io::Error::other(NO_OVERLAYS));
     }
     let scratch_overlays = bind_writable_directories(writable, scratch)?;
 

@@ -180,6 +180,10 @@ pub fn compare(
         Err(error) => {
             comparison.baseline.notes.push(format!("the run without the simulation has no result: {error}"));
             comparison.native_error = Some(error.to_string());
+            // Without a baseline, a test that fails only on the real kernel would pass.
+            if let NativeRunError::Io(error) = error {
+                comparison.baseline.reason_to_skip_seeds = Some(Always::Lacks(error.to_string()));
+            }
         }
     }
     if interrupt::happened() {
