@@ -10,6 +10,10 @@
 //!
 //! Nothing is cached if an input changes during the run. The `store` module keeps the entries on disk.
 //!
+//! Every run starts from the disk of `once`, so a cached disk would hide that the command does not repeat. A disk
+//! therefore serves only the Reenact command that prepared it, until the next one gets the same bytes. Recording runs
+//! need no such check, because they only help to generate plans.
+//!
 //! The shim lists only the lookups of programs, so any file that the harness itself reads belongs in the key.
 
 mod store;
@@ -29,7 +33,7 @@ use machine::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::store::Store;
-use super::{IsolatedRequest, RunError, components::assertions};
+use super::{IsolatedRequest, RunError, components::assertions, test::compile::invocation_id};
 use crate::spec::{SystemFile, container::MountSource, project_files, secrets};
 
 /// While another process computes the same cache entry, a request waits at most its time limit divided by this number.
@@ -41,6 +45,13 @@ pub struct Cacheable<T> {
     pub value: T,
     /// The host files that the run looked up, and their hash. `None` if the value must not be cached.
     pub inputs: Option<Inputs>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry<T> {
+    response: Cacheable<T>,
+    /// The ID of the only Reenact command that may use this entry, if no other has confirmed it yet.
+    only_for: Option<String>,
 }
 
 /// A request to an isolated process that is sent only if the cache has no valid response to it.
@@ -71,27 +82,34 @@ impl CachedRequest<'_> {
         };
         let cache = Store::open().and_then(|store| {
             let snapshot = self.host_snapshot()?;
-            Some((store, self.key(identity, &snapshot)?, snapshot))
+            Some((store, self.key(identity, &snapshot)?, snapshot, invocation_id().ok()?))
         });
-        let Some((store, key, snapshot)) = cache else {
+        let Some((store, key, snapshot, command)) = cache else {
             let (response, bytes) = compute()?;
             return Ok((response.value, bytes));
         };
 
         // Workers start together and need the same entry. One of them computes it, while the others wait and load it.
         let _lock = store.lock(&key, self.limit / LOCK_WAIT_DIVISOR);
-        if let Some((Cacheable { value, inputs: Some(inputs) }, bytes)) = store.load(&key)
+        let mut earlier_hash = None;
+        if let Some((Entry { response: Cacheable { value, inputs: Some(inputs) }, only_for }, bytes)) = store.load(&key)
             && self.are_inputs_unchanged(inputs)
         {
-            return Ok((value, bytes));
+            if only_for.is_none_or(|owner| owner == command) {
+                return Ok((value, bytes));
+            }
+            earlier_hash = bytes.hash().ok();
         }
 
         let (response, bytes) = compute()?;
+        let has_repeated = earlier_hash.is_some() && earlier_hash == bytes.hash().ok();
+        let is_unconfirmed = matches!(self.request, IsolatedRequest::Once(_)) && !has_repeated;
+        let entry = Entry { response, only_for: is_unconfirmed.then_some(command) };
         // If the host changed during the run, the response may not match the snapshot in the key.
-        if response.inputs.is_some() && self.host_snapshot() == Some(snapshot) {
-            store.save(&key, &response, &bytes);
+        if entry.response.inputs.is_some() && self.host_snapshot() == Some(snapshot) {
+            store.save(&key, &entry, &bytes);
         }
-        Ok((response.value, bytes))
+        Ok((entry.response.value, bytes))
     }
 
     /// Returns the file name of the cache entry. It is a hash, because the request and the variables can contain

@@ -81,10 +81,12 @@ impl Folder {
         (made.unwrap_or_else(|| panic!("{status}: {log}")).0.to_owned(), self.entries() == before)
     }
 
-    /// Demands that a replay makes and keeps a disk with this output.
+    /// Demands that a replay makes and keeps a disk with this output, and that a second one confirms it.
     #[track_caller]
     fn computes(&self, output: &str) {
-        assert_eq!(self.made_by(&mut self.command(&REPLAY)), (output.to_owned(), false));
+        for _ in 0..2 {
+            assert_eq!(self.made_by(&mut self.command(&REPLAY)), (output.to_owned(), false));
+        }
     }
 
     /// Demands that a replay has a disk with this output, and keeps no new one.
@@ -171,10 +173,10 @@ fn a_change_of_the_hosts_etc_gives_a_new_disk() {
     };
     let names = ["named-file", "service/settings", "sh.conf"];
     names.iter().for_each(|name| write(&etc.path().join(name), "old\n", 0o644));
-    assert_eq!([made(), made()], [("old old old".to_owned(), false), ("old old old".to_owned(), true)]);
+    assert_eq!([made(), made(), made()], [false, false, true].map(|is_hit| ("old old old".to_owned(), is_hit)));
     for (name, output) in names.into_iter().zip(["new old old", "new new old", "new new new"]) {
         write(&etc.path().join(name), "new\n", 0o644);
-        assert_eq!(made(), (output.to_owned(), false));
+        assert_eq!([made(), made()], [(output.to_owned(), false), (output.to_owned(), false)]);
     }
 }
 
@@ -304,7 +306,7 @@ fn the_cache_is_private_and_drops_the_least_recently_used_entry() {
         folder.write_plan(&system(&format!("echo {name}"), ""), "");
         folder.made_by(folder.command(&REPLAY).env("REENACT_CACHE_SIZE", size)).1
     };
-    assert_eq!(["b", "a", "c", "a"].map(|name| is_hit(name, &room_for_two)), [false, true, false, true]);
+    assert_eq!(["b", "b", "a", "c", "a"].map(|name| is_hit(name, &room_for_two)), [false, false, true, false, true]);
     assert!(folder.entries().len() == 2 && !is_hit("b", &room_for_two));
     assert!(is_hit("large", "100B"), "an entry that does not fit leaves the others alone");
     expect(Folder::finish(folder.command(&REPLAY).env("REENACT_CACHE_SIZE", "big")), 2, &[Prints("`big`")]);
@@ -331,6 +333,19 @@ fn commands_share_the_cache_at_once() {
     });
     folder.only_entry();
     folder.keeps_nothing("shared");
+}
+
+#[test]
+fn a_disk_is_reused_only_after_once_has_repeated_it() {
+    let host = of_host();
+    let lock = host.path().join("lock");
+    write(&lock, "", 0o644);
+    let folder = with_once(&format!("flock -n 3 3< {} && echo free || echo held", lock.display()));
+    assert_eq!(folder.made_by(&mut folder.command(&REPLAY)).0, "free");
+    let held = File::open(lock).expect("it exists");
+    held.lock().expect("nobody else has the lock");
+    folder.computes("held");
+    folder.keeps_nothing("held");
 }
 
 #[test]

@@ -391,7 +391,7 @@ fn output_tail(finished: &Finished) -> String {
 
 /// Returns a text that uniquely identifies the running Reenact command, and is the same in all of its workers. It
 /// consists of the host's boot ID, and the PID and start time of the main process.
-pub(super) fn invocation_id() -> Result<String, IoError> {
+pub(in crate::run) fn invocation_id() -> Result<String, IoError> {
     /// The index of `starttime` among the fields of `/proc/PID/stat` that follow the process's name.
     const START_TIME_FIELD: usize = 19;
     const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
