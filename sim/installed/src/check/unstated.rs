@@ -54,13 +54,13 @@ impl FinishedRun<'_> {
             if client.linearizable.is_none() {
                 questions.extend(self.order_of_keys());
             }
-            questions.extend(self.blind_losses(ACKNOWLEDGED, |kept| kept.keys.as_ref().is_none_or(Vec::is_empty)));
+            questions.extend(self.unstated_losses(ACKNOWLEDGED, |kept| kept.keys.as_ref().is_none_or(Vec::is_empty)));
         }
 
         if let Some(table) = workloads::selected_table(self.plan) {
             questions.extend(table.unstated_key.and_then(|key| self.workload_guarantee(table.kind, key)));
             let is_blind = |kept: &RetainedData| !self.has_read_data(table.kind, &kept.reads);
-            questions.extend(self.blind_losses(table.kind.as_str(), is_blind));
+            questions.extend(self.unstated_losses(table.kind.as_str(), is_blind));
         }
         questions
     }
@@ -100,16 +100,16 @@ impl FinishedRun<'_> {
         is_violated.then(|| question.with(&[&format!("workload.{}.{key}", kind.as_str())]))
     }
 
-    /// Asks about each admin table whose steps were allowed to lose all earlier writes without saying so, if `checker`
-    /// fails without that excuse.
-    fn blind_losses(&self, checker: &str, is_blind: impl Fn(&RetainedData) -> bool) -> Vec<Term> {
-        let blind_table = |event: &Event<Installed>| {
+    /// Asks about each admin table whose steps were allowed to lose writes without saying so, if `checker` fails
+    /// without that excuse. A `remember` step says so, unless it `is_blind` because it read no write.
+    fn unstated_losses(&self, checker: &str, is_blind: impl Fn(&RetainedData) -> bool) -> Vec<Term> {
+        let unstated_table = |event: &Event<Installed>| {
             let excuse = Excuse::from_event(&event.body, Excused::Writes)?;
-            excuse.kept.unstated_in.clone().filter(|_| is_blind(&excuse.kept))
+            excuse.kept.unstated_in.clone().filter(|_| !excuse.kept.is_remembered || is_blind(&excuse.kept))
         };
-        let tables: BTreeSet<String> = self.events.iter().filter_map(blind_table).collect();
+        let tables: BTreeSet<String> = self.events.iter().filter_map(unstated_table).collect();
         let needs_excuse = |table: &&String| {
-            let events = self.events.iter().filter(|event| blind_table(event).as_ref() != Some(table));
+            let events = self.events.iter().filter(|event| unstated_table(event).as_ref() != Some(table));
             self.verdict(checker, events).is_violation()
         };
         tables.iter().filter(needs_excuse).map(|table| loss_question(table)).collect()

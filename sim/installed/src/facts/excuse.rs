@@ -81,6 +81,9 @@ pub struct RetainedData {
     /// The admin table of the step, if that step does not set `may-lose`. No checker needs it.
     #[serde(skip)]
     pub unstated_in: Option<String>,
+    /// Whether a `remember` step read the data. Such a step states that later writes may be lost.
+    #[serde(skip)]
+    pub is_remembered: bool,
 }
 
 /// The reason why the checkers must tolerate a failure. It determines what the [`Excuse`] covers, and for how long.

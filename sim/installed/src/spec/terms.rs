@@ -304,8 +304,8 @@ terms! {
             "the machines disagreed about `{1}` until the command ran again; set it to `true` if that is a bug, or to \
              `false` if the command changes them one by one",
         LostWrites "lost-writes"
-            "a `lose` or `wipe` step may have lost any earlier write, and data is gone; set it to `false` on that step \
-             if that is a bug, or to `true` if the step may lose writes; a `remember` step shows what must survive",
+            "data is gone after a `lose` or `wipe` step; set it to `false` on that step if that is a bug, or to `true` \
+             if the step may lose writes; a `remember` step shows what must survive",
     }
 
     /// The excuses, which are events that relax one rule of a checker. For example, a server may exit after a disk

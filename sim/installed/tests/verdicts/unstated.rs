@@ -136,3 +136,21 @@ fn a_step_that_loses_all_writes_must_say_so() {
     let relay = admin("").replace("'db'", "'relay'");
     folder.expect(&(keys("", "") + &relay), step, 0, Excuse(&["loss"]));
 }
+
+#[test]
+fn a_failover_that_loses_acknowledged_writes_must_say_so() {
+    // With `FRESH`, the survivor catches up before its dump, as if it were a synchronous replica.
+    let system = |env: &str, answer: &str| {
+        format!(
+            "[node.db]\ncount = 2\ncommand = '{env} /here/keeper member'\n[client]\nevery = '20ms'\n\
+             write = './keeper set $(./keeper leader $NODE) $KEY $VALUE'\ndump = './keeper dump $NODE'\nkeys = 100\n\
+             [admin.p]\nnode = 'db-2'\nsteps = [{{ do = 'lose', node = 'db-1'{answer} }}, \
+             {{ do = 'run', command = './keeper promote $NODE' }}]\n[run]\ntime = '2s'\nrecovery = '3s'\n"
+        )
+    };
+    let (folder, step) = (Folder::new(""), "{ at = '1s', do = 'admin', name = 'p' }");
+    folder.expect(&system("", ""), step, 3, Asks("admin.p.steps.may-lose"));
+    folder.expect(&system("", ", may-lose = true"), step, 0, Excuse(&["loss"]));
+    folder.expect(&system("", ", may-lose = false"), step, 1, Fingerprint("acknowledged/"));
+    folder.expect(&system("FRESH=yes", ""), step, 0, Checked("acknowledged"));
+}

@@ -491,7 +491,7 @@ fn prepare_for_loss(
     let preferred_survivor =
         if survivors.contains(&procedure.target) { Some(procedure.target) } else { survivors.first().copied() };
     let (mut must_keep, source_node) = match (&procedure.losses.remembered, preferred_survivor) {
-        (Some(remembered), _) => (remembered.clone(), None),
+        (Some(remembered), _) => (RetainedData { is_remembered: true, ..remembered.clone() }, None),
         (None, Some(survivor)) => {
             let keys = dump_keys(world, procedure, &[survivor])?;
             let can_read = world.readable_data().any(|data| data.has_reads(world));
