@@ -62,7 +62,7 @@ const HEADLINES: &[(&str, Format, Extent)] = &[
 
 /// A space-separated list of errors which mean that a peer is unreachable. Each is in lower case and written as one
 /// word. A crash report that contains one shows a program giving up, rather than a bug.
-const NETWORK_ERRORS: &str = "connectionrefused econnrefused connectionreset econnreset brokenpipe epipe timedout \
+const NETWORK_ERRORS: &str = "connectionrefused econnrefused connectionreset econnreset brokenpipe timedout \
     i/otimeout timeouterror timeoutexception timeout_waiting deadlineexceeded isunreachable ehostunreach \
     noroutetohost nosuchhost nameresolution nameorservicenotknown unknownhost getaddrinfo couldnotconnect \
     cannotconnect can'tconnect failedtoconnect unabletoconnect connectionclosed closedtheconnection \
@@ -423,7 +423,8 @@ impl CrashReport {
 /// Whether an error message says that a peer is unreachable.
 pub fn names_network_error(message: &str) -> bool {
     let compact = message.to_lowercase().replace(' ', "");
-    NETWORK_ERRORS.split_whitespace().any(|error| compact.contains(error))
+    // Without spaces, `the pipeline` would contain this name too.
+    message.contains("EPIPE") || NETWORK_ERRORS.split_whitespace().any(|error| compact.contains(error))
 }
 
 /// If `line` is the first line of a crash report, returns the report's format and how much of the program died.

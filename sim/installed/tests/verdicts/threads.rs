@@ -56,6 +56,15 @@ fn a_thread_may_give_up_on_an_injected_error_or_a_lost_peer() {
 }
 
 #[test]
+fn a_lost_peer_explains_no_panic_in_a_healthy_cluster() {
+    let later = |message, steps| replay("sleep 1.5", &panic_with(message), "", steps);
+    let pause = "{ at = '0s', do = 'pause', node = 'db', for = '10ms' }";
+    expect(later("Broken pipe", pause), 0, &[notice("Broken pipe")]);
+    expect(later("the pipeline is empty", pause), 1, &[CauseEnds("the pipeline is empty")]);
+    expect(later("the lock timed out", ""), 1, &[CauseEnds("the lock timed out")]);
+}
+
+#[test]
 fn an_uncaught_exception_fails_unless_its_thread_lost_a_peer() {
     let python = "Exception in thread a:\nTraceback (most recent call last):\n  File \"a\", line 9, in b\nERROR\n";
     let java = "Exception in thread \"sync\" ERROR\n\tat a.B.run(B.java:3)\n";

@@ -11,7 +11,7 @@ use crate::{
     log_tail::{self, ThreadFailure},
     run::{
         components::{calls, failpoints},
-        state::RunState,
+        state::{Phase, RunState},
     },
     spec::terms::Notice,
 };
@@ -56,6 +56,7 @@ impl Servers {
                         && failpoints::current(context.run, node).is_some() => {}
                 ThreadFailure::Panic { message, .. }
                     if context.run.system.excuses_panics
+                        && (may_lack_peer(context) || !log_tail::names_network_error(&message))
                         && self.has_given_up(context, node, ExitManner::Crash, &message) =>
                 {
                     self.by_node[node].tolerated_panic_start = Some(context.run.start_count(node));
@@ -138,6 +139,11 @@ impl Servers {
             self.withhold(run, node, Sign::Panic, at_ns, how);
         }
     }
+}
+
+/// Whether a peer may be unreachable. In a healthy cluster, a panic with words such as `timed out` has another cause.
+fn may_lack_peer(context: &ExitContext<'_, '_>) -> bool {
+    context.run.phase() == Phase::Start || context.faults.any_injected()
 }
 
 pub(super) fn is_follow_up(message: &str) -> bool {
