@@ -172,6 +172,8 @@ fn a_hand_written_check_reads_every_machine_and_must_compare_something() {
     };
     for (wrong, status) in [("db", 1), ("copy-1", 1), ("copy-2", 1), ("none", 0)] {
         expect(replay(&system(wrong)), status, &[]);
+        let scenario = system(wrong) + "[scenario.own]\nsteps = [{ at = '1s', do = 'check' }]\n";
+        expect(Folder::new(&scenario).line("run system.toml own --seed 1"), status, &[]);
     }
     expect(replay(&format!("{SERVER}[run]\ntime = '2s'\n")), 3, &[Idle(1)]);
 }

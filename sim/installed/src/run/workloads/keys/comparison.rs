@@ -60,11 +60,13 @@ pub fn begin(world: &World<'_>, purpose: ComparisonPurpose) -> Option<Box<dyn Co
 /// Chooses the nodes whose keys a `check` step reads.
 ///
 /// These are all nodes that store data. Only a random plan without `dump` and shards reads a single node, because it
-/// has many such steps. That node rotates with the seed and with each restart.
+/// has many such steps, each key costs a request on each node, and the end of the run reads all nodes anyway. That node
+/// rotates with the seed and with each restart.
 fn nodes_for_check_step(run: &RunState<'_>, method: &ReadMethod) -> Vec<usize> {
     let data_nodes = run.machines.data_nodes();
     let is_sharded = data_nodes.iter().any(|node| run.system.nodes[*node].stores == StoredData::Part);
-    if matches!(method, ReadMethod::Dump) || is_sharded || knobs::is_hand_written(run.plan) {
+    let is_random = !knobs::is_hand_written(run.plan) && run.system.named_scenario(&run.plan.scenario).is_none();
+    if matches!(method, ReadMethod::Dump) || is_sharded || !is_random {
         return data_nodes;
     }
     let starts: u32 = data_nodes.iter().map(|node| run.start_count(*node)).sum();
