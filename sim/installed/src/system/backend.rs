@@ -30,7 +30,7 @@ use super::{
 use crate::{
     run::{self, FinalDisks, jump_counter, summary, used},
     search::Planner,
-    spec::{Installed, SystemFile, project_files, repin, settings::SearchPart, terms},
+    spec::{Installed, SystemFile, knobs, project_files, repin, settings::SearchPart, terms},
 };
 
 /// Returns the parsed system file inside a type-erased plan. The harness calls that part of a plan its *setup*.
@@ -178,6 +178,10 @@ impl Backend for Installed {
 
     fn unmet_needs(&self, plan: &AnyPlan, result: &Outcome, needs: &Needs) -> Vec<Term> {
         let plan: Plan<Self> = plan.typed();
+        // A recorded failure always needs its `time`, so this plan has none.
+        if needs.had.is_empty() && (!needs.steps.is_empty() || knobs::is_hand_written(&plan)) {
+            return needs::idle_invariants(&result.evidence);
+        }
         needs.had.iter().filter(|term| !needs::is_met(&plan, result, term)).cloned().collect()
     }
 

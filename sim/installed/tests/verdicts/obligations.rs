@@ -84,8 +84,13 @@ fn a_default_run_proves_nothing_if_something_that_the_file_names_never_ran() {
     let folder = Folder::new(&system("true", "'kill'"));
     expect(folder.line("fuzz system.toml --seeds 1..20 --corpus target/corpus"), 3, &[Doubt("never-met")]);
     expect(folder.line("corpus merge target/corpus --corpus target/merged"), 3, &[Prints("leads")]);
-    folder.write_plan(&system("true", "'kill'"), "{ at = '0s', do = 'kill', node = 'db-1' }");
-    expect(folder.line("replay plan.toml --seeds 1..20"), 0, &[]);
+    // A hand-written plan needs the invariants, but not the faults of random plans.
+    for (claim, status) in [("true", 3), (claims, 0)] {
+        folder.write_plan(&system(claim, "'kill', 'disk-full'"), "{ at = '0s', do = 'kill', node = 'db-1' }");
+        expect(folder.line("replay plan.toml --seeds 1..20"), status, &[]);
+    }
+    let alone = system("echo 1", "").replace("count = 2", "").replace("at-most-one", "equal-at-rest");
+    expect(folder.replay(&alone, "{ at = '0s', do = 'kill', node = 'db' }"), 0, &[]);
 }
 
 #[test]

@@ -31,7 +31,7 @@ use crate::{
         choices::{self, ChoiceKind},
         flat, knobs,
         monitor::PROGRESS_CHECK,
-        operator::{EventInvariant, ProcedureAction},
+        operator::{EventInvariant, ProcedureAction, Property},
         secrets,
         settings::{Restart, StoredData},
         steps::{Action, StepKind},
@@ -139,6 +139,24 @@ pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Te
         // Any other term is an obligation, such as an upgrade that must happen. The evidence records those directly.
         None => evidence.count(&Row::Met(need.clone())) > 0 && !is_unobserved_failpoint(evidence, need),
     }
+}
+
+/// Returns the obligations of the invariants that checked nothing in a run. A hand-written plan needs all invariants.
+pub fn idle_invariants(evidence: &Evidence) -> Vec<Term> {
+    let is_invariant = |term: &Term| ObligationKind::from_term(term) == Some(ObligationKind::Invariant);
+    let is_settled = |name| {
+        evidence.rows().any(|(row, _)| match row {
+            Row::Met(term) => is_invariant(term) && term.name(0) == name,
+            // A plan may have only one machine to compare, for example after a failover.
+            Row::Lacking(term, _) => *term == ObligationKind::Invariant.with(&[name, Property::EqualAtRest.as_str()]),
+            _ => false,
+        })
+    };
+    let idle = evidence.rows().filter_map(|(row, _)| match row {
+        Row::Required(term, _) if is_invariant(term) && !is_settled(term.name(0)) => Some(term.clone()),
+        _ => None,
+    });
+    idle.collect()
 }
 
 /// Whether an obligation is that of a failpoint, and counts as met only because the run could not see its hits.
