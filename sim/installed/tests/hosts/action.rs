@@ -53,6 +53,13 @@ fn the_action_runs_a_test_like_a_step_and_splits_options_without_expanding_them(
 }
 
 #[test]
+fn the_action_uploads_no_disks() {
+    let uploads: Vec<_> = include_str!("../../../../action.yml").split("actions/upload-artifact").skip(1).collect();
+    let [upload] = uploads[..] else { panic!("expected one upload: {uploads:?}") };
+    assert_contains(upload, &["\n          !${{ steps.run.outputs.failures }}/**/*.state\n        if-no-files-found"]);
+}
+
+#[test]
 #[ignore = "slow: it needs curl"]
 fn without_rust_the_action_takes_no_release_for_the_pinned_commit() {
     let place = with_release();
