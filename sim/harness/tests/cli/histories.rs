@@ -90,6 +90,18 @@ fn a_redelivery_is_a_violation_with_the_flag() {
 }
 
 #[test]
+fn a_stale_read_of_a_set_needs_a_model() {
+    let folder = folder();
+    let operation = |(f, value): (&str, &str)| format!("0 :invoke :{f} {value}\n0 :ok :{f} {value}\n");
+    for (read, statuses) in [("[]", [3, 1, 0]), ("[1]", [0; 3])] {
+        write(folder.path(), "set.txt", &[("add", "1"), ("read", read), ("read", "[1]")].map(operation).concat());
+        output(folder.path(), &["check", "set.txt"], statuses[0]);
+        output(folder.path(), &["check", "set.txt", "--model", "linearizable"], statuses[1]);
+        output(folder.path(), &["check", "set.txt", "--model", "serializable"], statuses[2]);
+    }
+}
+
+#[test]
 fn a_bank_without_a_first_or_a_final_read_is_not_called_valid() {
     let folder = folder();
     let operation = |f: &str, argument: &str, result: &str| {

@@ -47,7 +47,7 @@ enum Reading {
 /// the same. With the level of real time, both need them; with a weaker one, neither does.
 ///
 /// Each read with `:final? true` must have all that was confirmed before it. As in Maelstrom, the other reads of such a
-/// history may be stale, unless `level` is that of real time.
+/// history may be stale, unless `level` is that of real time. Without `level`, the report says whether one was.
 pub fn read_any(from: impl BufRead, promise: &Promise, level: Option<Level>) -> Result<Any, ReadError> {
     let mut promise = Promise { level: level.unwrap_or_default(), ..promise.clone() };
     let mut reading = Reading::Waiting(Vec::new());
@@ -74,13 +74,24 @@ pub fn read_any(from: impl BufRead, promise: &Promise, level: Option<Level>) -> 
                 promise.are_reads_fresh =
                     level.map_or(kind == Kind::Counter && !has_marks, |level| level == Level::StrictSerializable);
                 promise.has_acknowledgements = entries.iter().any(|(entry, _)| entry.name() == "acknowledge");
-                let mut checker = Checker::new(kind, &promise);
-                for (entry, line) in entries {
-                    // Without marks, the last reads count. Jepsen does not expect that of a bank to be fresh.
-                    let entry = if has_marks || kind == Kind::Bank { entry } else { entry.final_read_of(Value::Nil) };
-                    checker.push(as_empty_take(entry), line)?;
+                let check = |promise: &Promise| {
+                    let mut checker = Checker::new(kind, promise);
+                    for (entry, line) in entries.iter().cloned() {
+                        // Without marks, the last reads count. Jepsen does not expect that of a bank to be fresh.
+                        let entry =
+                            if has_marks || kind == Kind::Bank { entry } else { entry.final_read_of(Value::Nil) };
+                        checker.push(as_empty_take(entry), line)?;
+                    }
+                    checker.finish()
+                };
+                let mut report = check(&promise)?;
+                let is_unstated =
+                    level.is_none() && !promise.are_reads_fresh && matches!(kind, Kind::Set | Kind::Counter);
+                if is_unstated && report.anomalies.is_empty() {
+                    promise.are_reads_fresh = true;
+                    report.has_stale_reads = !check(&promise)?.anomalies.is_empty();
                 }
-                Some((kind, checker.finish()?))
+                Some((kind, report))
             }
             None => {
                 let mut registers = Registers::default();

@@ -21,6 +21,8 @@ pub struct Report {
     pub lacks_first_read: bool,
     /// Whether a bank's history has transfers but no final read, so that no lost transfer can show.
     pub lacks_final_read: bool,
+    /// Whether a set or a counter is valid only if reads may be stale, and no level says whether they may.
+    pub has_stale_reads: bool,
     /// The number of operations.
     pub operations: usize,
     /// The number of clients.

@@ -80,6 +80,15 @@ fn an_answer_that_contradicts_its_operation_is_refused() {
     }
 }
 
+#[test]
+fn the_report_says_if_a_set_needs_stale_reads() {
+    for (found, is_stale) in [("[]", true), ("[1]", false)] {
+        let any = read(&[("add", "1", "1"), ("read", found, found), ("read", "[1]", "[1]")]);
+        let (_, report) = any.expect("the history is well formed").judged.expect("it is a workload");
+        assert_eq!((report.anomalies.len(), report.has_stale_reads), (0, is_stale));
+    }
+}
+
 /// Reads operations that follow each other, as maps: `f`, the other fields of the `invoke`, and those of the answer.
 fn verdict(level: Option<Level>, operations: &[(&str, &str, &str)]) -> String {
     let map = |phase, f, fields| format!("{{:process 0, :type :{phase}, :f :{f} {fields}}}\n");

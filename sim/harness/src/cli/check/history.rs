@@ -135,6 +135,11 @@ fn report_workload(name: &str, kind: Kind, report: &Report, recorded: &Recorded,
             exit::VOID,
             "not decided: the final read needs a read before the first transfer to compare with".to_owned(),
         ),
+        (true, _) if report.has_stale_reads => (
+            exit::VOID,
+            "not decided: a read is stale; add --model linearizable if that is a bug, or else --model serializable"
+                .to_owned(),
+        ),
         (true, _) => (exit::PASSED, guarantee.to_owned()),
     };
 
