@@ -443,7 +443,7 @@ impl Pool {
         }
     }
 
-    /// Whether the job with this number runs twice even if it passes, to check that runs are deterministic.
+    /// Whether the job with this number runs twice even if it passes, to check that runs are deterministic. Job 0 does.
     pub fn is_spot_checked(&self, number: u64) -> bool {
         // Hashing makes the choice independent of shards, which take every n-th number.
         let hash = number.wrapping_mul(FIBONACCI_MULTIPLIER) >> 32;

@@ -61,6 +61,9 @@ use crate::{
 /// run that finds the points at which to inject faults), so that the first verdict comes soon.
 const FIRST_JOB_CANDIDATES: u64 = 200;
 
+/// A Rust node can reach the host past libc, so its first run and one in this many others must repeat.
+const SPOT_CHECK_ONE_IN: u64 = 100;
+
 /// The text below the options in `run --help`, which lists the exit statuses.
 const AFTER_HELP: &str = "\
 Exit status:
@@ -359,7 +362,8 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
     let total = jobs.total();
     let bar = progress::bar(total);
     let build = LazyCell::new(version::build_id);
-    let pool = Pool { collect_report: true, keeps_disks: true, ..args.pool.confirming_pool(system) };
+    let spot_check_one_in = if system.is_declared { SPOT_CHECK_ONE_IN } else { 0 };
+    let pool = Pool { spot_check_one_in, collect_report: true, keeps_disks: true, ..args.pool.confirming_pool(system) };
     let pool = tested.setup().map_or(pool, |setup| pool.with_directory_listing(setup));
     let is_test = matches!(jobs.kind, RunKind::StandaloneTest(_));
     let runner = PlanRunner {

@@ -10,6 +10,13 @@ use super::{Fact, PAUSE, with_task};
 const RUN: &str = "run pause --seed 1";
 
 #[test]
+fn the_alias_of_a_renamed_test_fails() {
+    let mut alias = std::process::Command::new(std::env::current_exe().expect("the test has a binary"));
+    let output = alias.args(["--exact", "--", "renamed", "reenact", "run"]).output().expect("the binary starts");
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+}
+
+#[test]
 fn a_panic_in_a_task_fails_its_process() {
     async fn panics(_: Env<Fact>) {
         sleep(PAUSE).await;

@@ -54,6 +54,16 @@ fn a_worker_starts_each_run_with_fresh_globals_and_the_same_addresses() {
 }
 
 #[test]
+fn a_pass_that_does_not_repeat_proves_nothing() {
+    async fn reads_host_clock(env: Env<Fact>) {
+        let number = rustix::time::clock_gettime(rustix::time::ClockId::Realtime).tv_nsec as u64;
+        env.emit(Fact::Got { number });
+    }
+    with_task(varies).test_command("run pause --seeds 1..2", 0, "2 pass");
+    with_task(reads_host_clock).test_command("run pause --seeds 1..2", 3, "another outcome in a fresh process");
+}
+
+#[test]
 fn a_failure_repeats_with_a_hash_and_a_report() {
     let cluster = failing_late()
         .scenario("long", |plan| _ = plan.wait(SECOND).pause("server", PAUSE).wait(20 * SECOND).pause("server", PAUSE));
