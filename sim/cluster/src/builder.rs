@@ -201,6 +201,8 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
     }
 
     /// Names the releases that nodes can run as, the oldest first. Random plans upgrade to the next one, and roll back.
+    ///
+    /// With three or more, the scenario `all-releases` upgrades through all of them, unless you define it yourself.
     pub fn releases(mut self, releases: impl IntoIterator<Item = &'static str>) -> Self {
         self.definition.releases = releases.into_iter().collect();
         self.only_once("releases")
@@ -315,7 +317,7 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
     /// Runs Reenact's command line for this cluster. Call it from `main`.
     #[track_caller]
     pub fn main(self) -> ExitCode {
-        S::start(self.definition, Entry::Main)
+        self.start(Entry::Main)
     }
 
     /// Replays the [kept plans](Cluster::regressions), then runs 200 seeds of each scenario and of random plans. Real
@@ -327,7 +329,7 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
     /// If a run fails, or if the runs prove nothing. The message has the command that reproduces the failure.
     #[track_caller]
     pub fn test(self) {
-        let _ = S::start(self.definition, Entry::Test);
+        let _ = self.start(Entry::Test);
     }
 
     /// Runs one command in a `#[test]`, such as `run --defect no-sync`. Spaces separate the arguments.
@@ -336,6 +338,12 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
     /// If the exit status is not `status`, or the output lacks `text`. A violation gives 1, and prints its fingerprint.
     #[track_caller]
     pub fn test_command(self, arguments: &str, status: u8, text: &str) {
-        let _ = S::start(self.definition, Entry::TestCommand { arguments, status, text });
+        let _ = self.start(Entry::TestCommand { arguments, status, text });
+    }
+
+    #[track_caller]
+    fn start(mut self, entry: Entry<'_>) -> ExitCode {
+        self.definition.add_all_releases();
+        S::start(self.definition, entry)
     }
 }

@@ -12,6 +12,10 @@ use crate::{Call, Exit, Me, Script, property::Property, registers::Connect};
 /// The default of `Cluster::keys`.
 const KEYS: u64 = 8;
 
+/// The scenario that upgrades through all releases, and the time for which each of them works.
+const ALL_RELEASES: &str = "all-releases";
+const RELEASE_TIME: Duration = Duration::from_secs(3);
+
 /// All that a [`Cluster`](crate::Cluster) has declared.
 pub struct Definition<F> {
     /// The crate that defines the facts.
@@ -127,6 +131,22 @@ impl<F> Definition<F> {
         }
     }
 
+    /// Random plans involve only two releases, but a later one must also read what the first has left behind.
+    pub(crate) fn add_all_releases(&mut self) {
+        let is_defined = self.scenarios.iter().any(|(name, _)| *name == ALL_RELEASES);
+        if self.releases.len() < 3 || is_defined || self.without.contains(&"upgrade") {
+            return;
+        }
+        let later = self.releases[1..].to_vec();
+        let write = move |plan: &mut Script| {
+            for release in &later {
+                plan.wait(RELEASE_TIME).wait_up_to(RELEASE_TIME).upgrade(release);
+            }
+            plan.wait(RELEASE_TIME);
+        };
+        self.scenarios.push((ALL_RELEASES, Box::new(write)));
+    }
+
     pub fn recovery_limit(&self) -> Option<Nanos> {
         self.recovers_within.map(|limit| Nanos(limit.as_nanos() as u64))
     }
@@ -149,9 +169,12 @@ impl<F> Definition<F> {
         (1..=count).map(|number| format!("client-{number}")).collect()
     }
 
+    pub fn own_clients(&self) -> Vec<String> {
+        self.clients.iter().flat_map(|group| group.names(*group.range().end())).collect()
+    }
+
     pub fn client_names(&self) -> Vec<String> {
-        let own = self.clients.iter().flat_map(|group| group.names(*group.range().end()));
-        self.register_clients().into_iter().chain(own).collect()
+        [self.register_clients(), self.own_clients()].concat()
     }
 }
 

@@ -40,6 +40,7 @@ mod plans;
 mod recovery;
 mod registers;
 mod setup;
+mod steady;
 mod support;
 mod system;
 mod traced;

@@ -12,7 +12,7 @@
 //! | [`knobs`] | the speed of disks and links |
 //! | [`random`] | parts of random plans |
 
-mod clients;
+pub(crate) mod clients;
 mod expectations;
 mod faults;
 mod hooks;

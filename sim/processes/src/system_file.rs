@@ -196,7 +196,7 @@ impl<F: Facts> Writer<'_, F> {
 
     fn add_clients(&mut self) {
         let cluster = self.cluster;
-        let own = cluster.client_names().split_off(cluster.register_clients().len());
+        let own = cluster.own_clients();
         let mut keys = vec![
             ("programs", list(own.into_iter().map(|name| self.command(&Part::Client(name))))),
             ("count", client_count(cluster).max(1).to_string()),

@@ -36,8 +36,10 @@ pub struct Recording {
     pub useless_steps: Vec<String>,
     /// The time until the system was ready and made progress, or 0 if it never did.
     pub start_up_ns: u64,
-    /// The `eventually` properties that still held at the end.
+    /// The properties and the clients that were still active at the end.
     pub lasting_properties: Vec<String>,
+    /// The groups whose nodes all listened at the end.
+    pub listeners: Vec<String>,
 }
 
 /// One kind of event in one process.

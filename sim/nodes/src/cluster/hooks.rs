@@ -23,6 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{
     Call, Me, assertions, obligations,
     registers::{Client, Workload},
+    steady::Samples,
     system::{Declared, installed},
     traced,
 };
@@ -48,8 +49,8 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     let mut outcome = crate::run::run(plan, options, &config, move |run: Run<Declared<F>>| {
         shared.get_or_init(|| (run.recorder.clone(), obligations::watch_messages(&run)));
         assertions::watch(&run);
-        let (runner, workload, operator) = (Runner::with_times(&run, times), Arc::default(), Arc::default());
-        runner::phases(Arc::new(Running { cluster, runner, workload, operator, has_all_checks }))
+        let (runner, (workload, operator, samples)) = (Runner::with_times(&run, times), Default::default());
+        runner::phases(Arc::new(Running { cluster, runner, workload, operator, samples, has_all_checks }))
     });
     // A run without steps was stopped, and may still hold the recorder's lock.
     if let Some((recorder, messages)) = watchers.get().filter(|_| outcome.stats.steps > 0) {
@@ -106,6 +107,7 @@ pub(super) struct Running<F: Facts> {
     pub(super) workload: Arc<Workload>,
     /// The operator's environment, and the signal that it is set.
     operator: Arc<(OnceLock<Env<F>>, Notify)>,
+    pub(super) samples: Samples,
     pub(super) has_all_checks: bool,
 }
 
@@ -198,7 +200,7 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
     }
 
     fn suspended_clients(&self) -> Vec<String> {
-        self.cluster.client_names().split_off(self.cluster.register_clients().len())
+        self.cluster.own_clients()
     }
 
     fn select_messages(&self, action: &Action, rule: Rule) -> Result<Rule, String> {
@@ -219,6 +221,7 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
             }
             let plan = &self.runner.run.plan;
             plan.setup.endpoints().iter().for_each(|name| self.start(name, Some(&plan.setup.release)));
+            self.sample_activity();
             Ok(knobs::get(plan, knobs::RUN_FOR).duration())
         })
     }

@@ -1,6 +1,6 @@
 //! Runs the closures that state a cluster's properties.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use cluster::{
     Checked, Event,
@@ -9,8 +9,9 @@ use cluster::{
 use env::event::Facts;
 use harness::{
     Body,
-    check::{Check, Judged, Violation},
+    check::{Check, CheckSpec, Judged, Violation},
     event::{Header, SimulatorEvent},
+    system::Context,
 };
 
 use super::system::{Declared, installed};
@@ -21,6 +22,8 @@ pub(super) struct Running<F> {
     closure: Closure<F>,
     /// The names of all processes, by number.
     names: Vec<&'static str>,
+    /// The nodes have the numbers below this.
+    node_count: usize,
     nodes: Vec<&'static str>,
 }
 
@@ -28,8 +31,8 @@ impl<F: Facts> Running<F> {
     pub(super) fn new(property: &Property<F>, header: &Header) -> Self {
         let installed = installed::<F>();
         let names: Vec<_> = header.nodes.iter().map(|name| installed.static_name(name)).collect();
-        let nodes = names.iter().copied().filter(|name| installed.is_node(name)).collect();
-        Self { closure: (property.create)(), names, nodes }
+        let nodes: Vec<_> = names.iter().copied().filter(|name| installed.is_node(name)).collect();
+        Self { closure: (property.create)(), names, node_count: nodes.len(), nodes }
     }
 
     /// A failed assertion in the closure is a violation, and not a panic of the process that reported the event.
@@ -50,6 +53,23 @@ impl<F: Facts> Running<F> {
     }
 }
 
+/// The number of clients' facts that each invariant has checked.
+pub(super) struct ClientFacts(Vec<Cell<u64>>);
+
+impl ClientFacts {
+    pub(super) fn counts(&self) -> Vec<u64> {
+        self.0.iter().map(Cell::get).collect()
+    }
+}
+
+impl<F: Facts> Context<Declared<F>> for ClientFacts {
+    fn new(_: &Header, _: &[&'static CheckSpec<Declared<F>>]) -> Self {
+        Self(vec![Cell::new(0); installed::<F>().cluster.invariants.len()])
+    }
+
+    fn on(&mut self, _: &harness::Event<Declared<F>>) {}
+}
+
 /// The checker of the invariant at one position.
 pub(super) struct Invariant<F> {
     position: usize,
@@ -68,9 +88,13 @@ impl<F: Facts> Check<Declared<F>> for Invariant<F> {
         self.running = Some(Running::new(&installed::<F>().cluster.invariants[self.position], header));
     }
 
-    fn on(&mut self, event: &harness::Event<Declared<F>>, (): &()) -> Judged {
-        let Some(result) = self.running.as_mut().and_then(|running| running.on(event)) else { return Ok(()) };
+    fn on(&mut self, event: &harness::Event<Declared<F>>, checked: &ClientFacts) -> Judged {
+        let Some(running) = &mut self.running else { return Ok(()) };
+        let Some(result) = running.on(event) else { return Ok(()) };
         self.reached += 1;
+        if matches!(event.body, Body::Node(_)) && usize::from(event.node) >= running.node_count {
+            checked.0[self.position].update(|count| count + 1);
+        }
         result.map_err(|detail| Violation::new("violated", detail))
     }
 

@@ -16,7 +16,7 @@ use histories::{
     verdict::{Settings, Verdict, judge},
 };
 
-use super::system::Declared;
+use super::{invariant::ClientFacts, system::Declared};
 
 /// The number of states that the search for an order may try before the verdict becomes inconclusive.
 const SEARCH_STATES_MAX: u64 = 5_000_000;
@@ -83,7 +83,7 @@ impl<F: Facts> Check<Declared<F>> for Linearizable {
         self.names.clone_from(&header.nodes);
     }
 
-    fn on(&mut self, event: &Event<Declared<F>>, (): &()) -> Judged {
+    fn on(&mut self, event: &Event<Declared<F>>, _: &ClientFacts) -> Judged {
         if let Body::Client(operation) = &event.body {
             self.successes += u64::from(matches!(operation, Operation::Succeeds { .. }));
             self.operations.push((event.seq, event.node.into(), operation.clone()));
@@ -91,7 +91,7 @@ impl<F: Facts> Check<Declared<F>> for Linearizable {
         Ok(())
     }
 
-    fn finish(&mut self, (): &()) -> Judged {
+    fn finish(&mut self, _: &ClientFacts) -> Judged {
         self.judge()
     }
 

@@ -31,6 +31,8 @@ use crate::{
 /// The kinds of conditions. Each names the first or the last fault, and that of a fact also its name.
 const WRITE_BEFORE: &str = "write-before-fault";
 const FACT_BEFORE: &str = "fact-before-fault";
+/// A start often reports a fact once, and the failure may need the occurrence that the load causes.
+const FACT_TWICE_BEFORE: &str = "fact-twice-before-fault";
 
 /// A kind of obligation.
 #[derive(Clone, Copy)]
@@ -80,6 +82,7 @@ impl Backend for Obligations {
         Some(match term.kind() {
             WRITE_BEFORE => format!("an acknowledged write before its {first} fault"),
             FACT_BEFORE => format!("the fact `{second}` before its {first} fault"),
+            FACT_TWICE_BEFORE => format!("the fact `{second}` twice before its {first} fault"),
             kind => format!("{} `{first}`", Subject::TABLE.iter().find(|row| row.0 == kind)?.1),
         })
     }
@@ -161,15 +164,18 @@ pub(super) fn add_evidence<F: Facts>(
     }
 
     let facts = F::kinds();
-    for (fact, is_met) in facts.iter().zip(&state.past.has_fact).filter(|_| cluster.has_traced_facts) {
-        rows.extend(Subject::Fact.rows(fact.name, *is_met, None));
+    for (fact, count) in facts.iter().zip(&state.past.fact_counts).filter(|_| cluster.has_traced_facts) {
+        rows.extend(Subject::Fact.rows(fact.name, *count > 0, None));
     }
     for (fault, past) in ["first", "last"].into_iter().zip(state.before_faults.iter().flatten()) {
         if past.has_write {
             rows.push(Row::Condition(Term::new(WRITE_BEFORE, &[fault])));
         }
-        for (fact, _) in facts.iter().zip(&past.has_fact).filter(|(_, has_fact)| **has_fact) {
+        for (fact, count) in facts.iter().zip(&past.fact_counts).filter(|(_, count)| **count > 0) {
             rows.push(Row::Condition(Term::new(FACT_BEFORE, &[fault, fact.name])));
+            if *count > 1 && fault == "last" {
+                rows.push(Row::Condition(Term::new(FACT_TWICE_BEFORE, &[fault, fact.name])));
+            }
         }
     }
 

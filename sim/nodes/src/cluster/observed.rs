@@ -36,7 +36,7 @@ pub(super) struct Observed<F> {
 pub(super) struct Past {
     pub(super) has_write: bool,
     /// Indexed by the kind of fact.
-    pub(super) has_fact: Vec<bool>,
+    pub(super) fact_counts: Vec<u64>,
 }
 
 /// The start of a process.
@@ -88,7 +88,7 @@ impl<F: Facts> State<Declared<F>> for Observed<F> {
             starts: header.nodes.iter().map(start).collect(),
             goals: cluster.goals.iter().map(goal).collect(),
             sometimes: cluster.sometimes.iter().map(goal).collect(),
-            past: Past { has_write: false, has_fact: vec![false; F::kinds().len()] },
+            past: Past { has_write: false, fact_counts: vec![0; F::kinds().len()] },
             before_faults: None,
             successes: 0,
             first_success_ns: None,
@@ -127,7 +127,7 @@ impl<F: Facts> State<Declared<F>> for Observed<F> {
 impl<F: Facts> Observed<F> {
     fn on_fact(&mut self, event: &Event<Declared<F>>, fact: &F) {
         let (kind, name) = fact.kind();
-        self.past.has_fact[kind] = true;
+        self.past.fact_counts[kind] += 1;
         for (holder, (_, conferring)) in self.roles.iter_mut().zip(&installed::<F>().cluster.roles) {
             if *conferring == name {
                 *holder = self.names.get(usize::from(event.node)).cloned();

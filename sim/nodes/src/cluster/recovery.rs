@@ -7,17 +7,18 @@ use env::event::Facts;
 use harness::{check::Violation, plan::Nanos, run::Failure};
 
 use super::{hooks::Running, observed::Goal};
-use crate::runner::{Hooks as _, knobs, progress};
+use crate::runner::{knobs, progress};
 
 /// A property counts as periodic if it had a result within this time before the end of the recording run's steps.
 const PERIOD_MAX: Nanos = Nanos::secs(16);
 
 impl<F: Facts> Running<F> {
     pub(super) async fn await_recovery(&self) -> Result<(), Failure> {
+        self.record_steady_activity();
         match self.cluster.registers {
             Some(_) => {
                 self.await_final_operations().await;
-                let own = self.suspended_clients();
+                let own = self.cluster.own_clients();
                 if !own.is_empty() && !self.runner.run.recorder.has_violation() {
                     progress::require_answers(&self.runner, own).await?;
                 }
@@ -25,6 +26,8 @@ impl<F: Facts> Running<F> {
             None => progress::converge(&self.runner, self.has_all_checks).await?,
         }
         self.await_ready_facts().await;
+        self.await_listeners().await;
+        self.await_steady_activity().await;
         self.await_goals().await
     }
 
@@ -33,13 +36,13 @@ impl<F: Facts> Running<F> {
         in_plan.or(self.cluster.recovery_limit()).unwrap_or(self.runner.times.patience)
     }
 
-    /// Waits until `is_met`, or until the run has a violation. Returns false after the limit for the recovery.
-    async fn recovers(&self, is_met: impl Fn() -> bool) -> bool {
-        let limit = self.runner.allow_for_faults(self.recovery_limit());
-        self.runner.wait_until(limit, || self.runner.run.recorder.has_violation() || is_met()).await
+    /// Waits until `is_met`, until the run has a violation, or for `limit` after the effects of the faults.
+    pub(super) async fn recovers_within(&self, limit: Nanos, is_met: impl Fn() -> bool) {
+        let limit = self.runner.allow_for_faults(limit);
+        self.runner.wait_until(limit, || self.runner.run.recorder.has_violation() || is_met()).await;
     }
 
-    fn fail(&self, check: &str, rule: &'static str, detail: String) {
+    pub(super) fn fail(&self, check: &str, rule: &'static str, detail: String) {
         self.runner.finish_checks();
         self.runner.report_liveness_violation(check, *Violation::new(rule, detail));
     }
@@ -70,7 +73,7 @@ impl<F: Facts> Running<F> {
                 Some((name, runner.run.recorder.with_state(|state| state.starts[position].missing_fact)?))
             })
         };
-        self.recovers(|| missing().is_none()).await;
+        self.recovers_within(self.recovery_limit(), || missing().is_none()).await;
         if let Some((name, fact)) = missing() {
             let detail =
                 format!("{name} did not report `{fact}` within {} after all faults ended", self.recovery_limit());
@@ -89,7 +92,7 @@ impl<F: Facts> Running<F> {
                 goal.has_held = goal.latest == Some(Ok(())) && !is_stale;
             }
         });
-        self.recovers(|| recorder.with_state(|state| state.goals.iter().all(|goal| goal.has_held))).await;
+        self.recovers_within(limit, || recorder.with_state(|state| state.goals.iter().all(|goal| goal.has_held))).await;
 
         let (lasting, unmet) = recorder.with_state(|state| {
             let is_periodic =
@@ -97,9 +100,9 @@ impl<F: Facts> Running<F> {
             let lasting =
                 state.goals.iter().filter(|it| it.has_held && (is_fresh(it, state.healed_ns) || is_periodic(it)));
             let unmet = state.goals.iter().filter(|goal| !goal.has_held).map(|goal| (goal.name, goal.latest.clone()));
-            (lasting.map(|goal| goal.name.to_owned()).collect(), Vec::from_iter(unmet))
+            (Vec::from_iter(lasting.map(|goal| goal.name.to_owned())), Vec::from_iter(unmet))
         });
-        recorder.with_targets(|recording| recording.lasting_properties = lasting);
+        recorder.with_targets(|recording| recording.lasting_properties.extend(lasting));
 
         let mut result = Ok(());
         for (name, latest) in unmet {
@@ -125,7 +128,7 @@ impl<F: Facts> Running<F> {
 
     /// Returns the properties that must not fall silent. They may once the user's own clients have returned.
     fn must_report(&self) -> &[String] {
-        let own = self.suspended_clients();
+        let own = self.cluster.own_clients();
         let have_returned = !own.is_empty() && own.iter().all(|name| !self.runner.machine(name).process.is_running());
         if have_returned { &[] } else { &self.runner.run.plan.setup.must_report }
     }

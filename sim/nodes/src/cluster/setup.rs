@@ -24,8 +24,10 @@ pub(super) struct Shape<F> {
     pub(super) release: String,
     /// The factor for the times that the runner waits.
     pub(super) pace: u64,
-    /// The `eventually` properties that fail if no event concerns them after the faults.
+    /// The properties and the clients that must not fall silent after the faults.
     pub(super) must_report: Vec<String>,
+    /// The groups whose nodes must listen after the faults.
+    pub(super) must_listen: Vec<String>,
     facts: PhantomData<F>,
 }
 
@@ -35,13 +37,18 @@ impl<F: Facts> Shape<F> {
         let cluster = &installed::<F>().cluster;
         let counts = cluster.groups.iter().map(|group| *group.range().start()).collect();
         let release = cluster.releases.first().copied().unwrap_or_default().to_owned();
-        Self { counts, release, pace: 1, must_report: Vec::new(), facts: PhantomData }
+        Self { counts, release, pace: 1, must_report: Vec::new(), must_listen: Vec::new(), facts: PhantomData }
     }
 
     /// Returns the smallest cluster, with the behaviour that it has shown without faults.
     pub(super) fn recorded(recording: Option<&Recording>) -> Self {
-        let Some(Recording { start_up_ns, lasting_properties, .. }) = recording else { return Self::smallest() };
-        Self { pace: Times::pace(Nanos(*start_up_ns)), must_report: lasting_properties.clone(), ..Self::smallest() }
+        let Some(recording) = recording else { return Self::smallest() };
+        Self {
+            pace: Times::pace(Nanos(recording.start_up_ns)),
+            must_report: recording.lasting_properties.clone(),
+            must_listen: recording.listeners.clone(),
+            ..Self::smallest()
+        }
     }
 
     pub(super) fn times(&self) -> Times {
@@ -59,7 +66,7 @@ impl<F: Facts> Shape<F> {
 }
 
 impl<F: Facts> Setup for Shape<F> {
-    const KEYS: &'static [&'static str] = &["nodes", "release", "pace", "must-report"];
+    const KEYS: &'static [&'static str] = &["nodes", "release", "pace", "must-report", "must-listen"];
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let (groups, mut shape) = (&installed::<F>().cluster.groups, Self::smallest());
@@ -72,10 +79,11 @@ impl<F: Facts> Setup for Shape<F> {
                 return Err(spot.wrong_value(format!("it should be in 1 to {}", Times::PACE_MAX)));
             }
         }
-        if let Some(spot) = plan.spot("must-report") {
-            let names: Vec<_> = installed::<F>().cluster.goals.iter().map(|goal| goal.name).collect();
+        // The test may have lost some of these names since it saved the plan.
+        for (key, names) in [("must-report", &mut shape.must_report), ("must-listen", &mut shape.must_listen)] {
+            let Some(spot) = plan.spot(key) else { continue };
             for item in spot.items("a list of names")? {
-                shape.must_report.push(item.word("`eventually` property", &names)?.to_owned());
+                names.push(item.text("a name")?.to_owned());
             }
         }
         let Some(nodes) = plan.spot("nodes") else { return Ok(shape) };
@@ -103,6 +111,9 @@ impl<F: Facts> Setup for Shape<F> {
             "pace" if self.pace > 1 => *out += &self.pace.to_string(),
             "must-report" if !self.must_report.is_empty() => {
                 write_list(&self.must_report, out, |it, out| quote(it, out))
+            }
+            "must-listen" if !self.must_listen.is_empty() => {
+                write_list(&self.must_listen, out, |it, out| quote(it, out))
             }
             _ => {}
         }

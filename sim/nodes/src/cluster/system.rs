@@ -19,7 +19,7 @@ use harness::{
 
 use super::{
     hooks,
-    invariant::Invariant,
+    invariant::{ClientFacts, Invariant},
     linearizable::{Linearizable, Operation},
     obligations::Obligations,
     observed::Observed,
@@ -124,7 +124,7 @@ impl<F: Facts> System for Declared<F> {
     type Fact = F;
     type ClientEvent = Operation;
     type Topic = ();
-    type Context = ();
+    type Context = ClientFacts;
     type State = Observed<F>;
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {

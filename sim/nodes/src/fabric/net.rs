@@ -71,11 +71,14 @@ impl Net {
 }
 
 impl Core {
+    pub(crate) fn is_listening(&self, process: ProcessId) -> bool {
+        self.fabric.state.lock().listening.values().any(|listening| listening.incarnation.process == process)
+    }
+
     /// Whether a process has listened at some address, and listens at none now.
     pub(crate) fn has_stopped_listening(&self, process: ProcessId) -> bool {
-        let state = self.fabric.state.lock();
-        state.last_listeners.values().any(|listener| *listener == process)
-            && state.listening.values().all(|listening| listening.incarnation.process != process)
+        let has_listened = self.fabric.state.lock().last_listeners.values().any(|listener| *listener == process);
+        has_listened && !self.is_listening(process)
     }
 }
 

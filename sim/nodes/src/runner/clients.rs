@@ -9,7 +9,7 @@ use super::Runner;
 use crate::fabric::Traffic;
 
 /// Some clients, and their activity before this value was created. They count as one, because any of them may rest.
-pub(super) struct Clients<'a, S: System> {
+pub(crate) struct Clients<'a, S: System> {
     runner: &'a Runner<S>,
     names: Vec<String>,
     before: Activity,
@@ -22,13 +22,13 @@ struct Activity {
 }
 
 impl<'a, S: System> Clients<'a, S> {
-    pub(super) fn new(runner: &'a Runner<S>, names: Vec<String>) -> Self {
+    pub(crate) fn new(runner: &'a Runner<S>, names: Vec<String>) -> Self {
         let clients = Self { runner, names, before: Activity::default() };
         Self { before: clients.activity(), ..clients }
     }
 
     /// Returns those that have not returned, and watches them from now on.
-    pub(super) fn still_running(&self) -> Self {
+    pub(crate) fn still_running(&self) -> Self {
         let names: Vec<_> = self.names.iter().filter(|name| self.is_running(name)).cloned().collect();
         names.iter().for_each(|name| self.runner.run.sim.core.recount_waits(self.runner.id(name)));
         Self::new(self.runner, names)
@@ -50,7 +50,7 @@ impl<'a, S: System> Clients<'a, S> {
     }
 
     /// Whether they have finished without returning: they sent no request, and wait for no answer.
-    pub(super) fn are_idle(&self) -> bool {
+    pub(crate) fn are_idle(&self) -> bool {
         let has_asked = self.activity().traffic.requests > self.before.traffic.requests;
         // The simulator does not see who waits on madsim's sockets.
         !self.names.is_empty() && !self.runner.run.sim.core.uses_sockets() && !has_asked && !self.are_waiting()

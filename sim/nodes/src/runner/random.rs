@@ -15,6 +15,7 @@ mod menu;
 mod recovery;
 mod short;
 mod targets;
+mod traps;
 
 use harness::{
     Plan, Seed, Stream, System,

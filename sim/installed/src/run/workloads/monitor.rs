@@ -74,6 +74,9 @@ struct Results {
     held_ns: Option<u64>,
     /// The time of the latest one for an event of a program.
     active_ns: Option<u64>,
+    /// The time of the latest one for an event of a client, and the number of such results.
+    of_client_ns: Option<u64>,
+    client_results: u64,
 }
 
 /// A line of the program's output.
@@ -220,6 +223,7 @@ fn note_result(world: &mut World<'_>, position: usize, number: usize, error: Opt
         world.recorder().report_violation(violation, stamp);
     }
 
+    let is_of_client = is_activity && host.is_some_and(|host| !world.machines().nodes().contains(&host));
     let running = world.state_mut::<Running>();
     if let (PropertyKind::Invariant, Some(host)) = (kind, host.filter(|_| is_activity)) {
         running.checked_ns.insert(host, at_ns);
@@ -230,6 +234,9 @@ fn note_result(world: &mut World<'_>, position: usize, number: usize, error: Opt
     }
     if is_activity {
         results.active_ns = Some(at_ns);
+    }
+    if is_of_client {
+        (results.of_client_ns, results.client_results) = (Some(at_ns), results.client_results + 1);
     }
     results.latest = Some((at_ns, error));
 }

@@ -305,7 +305,7 @@ fn is_disk_error(action: &Action) -> bool {
 /// Prefers the events of the recording run. The others need faults first, or never occur.
 fn draw_target<'a>(menu: &'a Menu, stream: &mut Stream) -> Option<&'a Target> {
     let (seen, unseen): (Vec<_>, Vec<_>) = menu.targets.iter().partition(|target| !target.sightings.is_empty());
-    let unseen_facts: Vec<_> = unseen.iter().copied().filter(|target| target.component != "disk").collect();
+    let unseen_facts = menu.unseen_facts();
     let targets = match stream.below(10) {
         0 | 1 if !unseen_facts.is_empty() => &unseen_facts,
         2 => &unseen,

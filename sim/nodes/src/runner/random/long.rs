@@ -16,7 +16,7 @@ use super::{
     faults::{self, Episode},
     one_of,
     short::ARGUMENTS,
-    time,
+    time, traps,
 };
 use crate::{
     disk::CrashKeep,
@@ -92,6 +92,13 @@ pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<St
         for (position, (wait, action)) in episode.into_iter().enumerate() {
             steps.push(Step { when: if position == 0 { start.clone() } else { When::After { step, wait } }, action });
         }
+    }
+    // These wait for the work that slow timers begin.
+    if stream.ratio(1, 2) {
+        let begin = Nanos(stream.range(0..=end.0 / 2_000_000) * 1_000_000);
+        steps.push(Step { when: When::At(begin), action: Action::Note {} });
+        let after = steps.len() as u64;
+        traps::add(&mut steps, menu, after, Nanos(end.0 - begin.0), &mut stream);
     }
     Some((steps, end))
 }

@@ -93,6 +93,11 @@ impl Menu {
         stream.pick(&facts).copied()
     }
 
+    /// Returns the facts that the recording run lacks. They need a fault, an operation or more time.
+    pub(super) fn unseen_facts(&self) -> Vec<&Target> {
+        self.targets.iter().filter(|it| it.component != "disk" && it.sightings.is_empty()).collect()
+    }
+
     pub(super) fn has(&self, kind: &str) -> bool {
         self.kinds.contains(&kind)
     }

@@ -339,7 +339,7 @@ impl Chain<'_> {
     /// Returns a condition for the next occurrence of a fact. Operations mostly cause those that the recording lacks.
     fn next_fact(&mut self, within: Nanos) -> Option<On> {
         let facts: Vec<_> = self.menu.targets.iter().filter(|target| target.component != "disk").collect();
-        let unseen: Vec<_> = facts.iter().copied().filter(|target| target.sightings.is_empty()).collect();
+        let unseen = self.menu.unseen_facts();
         let facts = if unseen.is_empty() || self.stream.ratio(1, 3) { facts } else { unseen };
         let on = self.stream.pick(&facts)?.on.clone();
         Some(On { within, ..on }.after(self.fork()))

@@ -3,7 +3,7 @@
 use std::{future::pending, io, time::Duration};
 
 use env::{Bytes, Connection, Delivery, Env};
-use sim::cluster::{Cluster, check};
+use sim::cluster::{Cluster, Event, Me, check};
 
 use super::SECOND;
 
@@ -142,4 +142,41 @@ fn own_clients_need_answers_beside_those_of_linearizable() {
     };
     with(Server::Sound).test_command("run loss --seed 1", 0, "1 run");
     with(Server::SilentAfterRestart).test_command("run loss --seed 1", 1, "no client got an answer");
+}
+
+/// Two users with two kinds of requests. If `ignores_one`, the second kind gets no answer after the recording run's time.
+fn with_two_users(ignores_one: bool, has_invariant_for_each: bool) -> Cluster<Fact> {
+    let user = move |env: Env<Fact>, me: Me| async move {
+        let began = env.now();
+        for _ in 0..u64::MAX {
+            env.sleep(PAUSE).await;
+            // With an invariant for each fact, both users send both requests.
+            for number in (1..=2).filter(|number| has_invariant_for_each || *number == me.number) {
+                let is_ignored = ignores_one && number == 2 && env.now().since(began) > 40 * SECOND;
+                let exchange =
+                    async { send(&env, if is_ignored { "ignore" } else { "ask" }).await?.receiver.recv().await };
+                if let Some(Ok(_)) = env.timeout(PAUSE, exchange).await {
+                    env.emit(if number == 1 { Fact::Answered {} } else { Fact::Beat {} });
+                }
+            }
+        }
+    };
+    let of_user = |event: Event<'_, Fact>| event.fact.filter(|_| event.node != "server").cloned();
+    let cluster = Cluster::new()
+        .node("server", |env, _| server(env, Server::Sound))
+        .clients("user", 2, user)
+        .invariant("any", || (), move |(), event| of_user(event).and(check!(true)))
+        .scenario("late", |plan| _ = plan.wait(41 * SECOND).pause("server", PAUSE));
+    if !has_invariant_for_each {
+        return cluster;
+    }
+    cluster.invariant("second", || (), move |(), event| matches!(of_user(event)?, Fact::Beat {}).then_some(Ok(())))
+}
+
+#[test]
+fn other_answers_hide_neither_a_silent_client_nor_a_silent_invariant() {
+    for (has_invariant_for_each, text) in [(false, "user-2 got no answer"), (true, "a fact that `second` checks")] {
+        with_two_users(false, has_invariant_for_each).test_command("run late --seed 1", 0, "1 pass");
+        with_two_users(true, has_invariant_for_each).test_command("run late --seed 1", 1, text);
+    }
 }

@@ -166,3 +166,61 @@ fn random_plans_let_a_slow_timeout_expire() {
     cluster(true).test_command("run --seeds 1..100", 0, "100 runs");
     cluster(false).test_command("run --seeds 1..100 --fail-fast --jobs 1", 1, "the disk is gone");
 }
+
+#[test]
+fn a_node_must_listen_again_although_the_others_work() {
+    let cluster = |listens_again: bool| {
+        let node = move |env: Env<Fact>, me: Me| async move {
+            let _listener =
+                if listens_again || me.release == "old" { env.net.listen(&me.name).await.ok() } else { None };
+            beat(env).await;
+        };
+        Cluster::new()
+            .nodes("node", 2..=2, node)
+            .releases(["old", "new"])
+            .invariant("any", || (), |(), event| event.fact.and(check!(true)))
+            .scenario("roll", |plan| _ = plan.on("beat").upgrade("new"))
+    };
+    cluster(true).test_command("run roll --seed 1", 0, "1 pass");
+    cluster(false).test_command("run roll --seed 1", 1, "node-1 did not listen");
+}
+
+#[test]
+fn the_last_release_meets_the_files_of_the_first() {
+    let cluster = |reads_all: bool| {
+        let node = move |env: Env<Fact>, me: Me| async move {
+            env.disk.open(&me.release, Open::Create).await?;
+            assert!(reads_all || me.release != "3" || env.disk.stat("1").await?.is_none(), "the format is too old");
+            beat(env).await;
+            io::Result::Ok(())
+        };
+        let cluster = Cluster::new().node("server", node).releases(["1", "2", "3"]);
+        cluster.invariant("any", || (), |(), event| event.fact.and(check!(true)))
+    };
+    cluster(true).test_command("run --seeds 1..2", 0, "4 pass");
+    cluster(false).test_command("run --seeds 1..2", 1, "the format is too old");
+}
+
+#[test]
+fn the_power_fails_in_work_that_a_slow_timer_begins() {
+    let cluster = |is_sound: bool| {
+        let node = move |env: Env<Fact>, _| async move {
+            assert!(is_sound || env.disk.stat("half-done").await?.is_none(), "a compaction was cut short");
+            for second in 1_u64.. {
+                env.sleep(SECOND).await;
+                env.emit(Fact::Beat {});
+                if second.is_multiple_of(45) {
+                    env.disk.open("half-done", Open::Create).await?;
+                    env.disk.sync_dir("").await?;
+                    env.emit(Fact::Began {});
+                    env.disk.remove("half-done").await?;
+                    env.disk.sync_dir("").await?;
+                }
+            }
+            io::Result::Ok(())
+        };
+        Cluster::new().node("server", node).invariant("any", || (), |(), event| event.fact.and(check!(true)))
+    };
+    cluster(true).test_command("run --seeds 1..60", 0, "60 runs");
+    cluster(false).test_command("run --seeds 1..200 --fail-fast", 1, "a compaction was cut short");
+}

@@ -14,7 +14,12 @@ pub struct Baseline {
     pub(super) properties: BTreeSet<String>,
     /// The positions of the client's `programs` that finish, or whose events an invariant keeps checking.
     pub(super) programs: BTreeSet<usize>,
+    /// The names of the properties that keep checking many events of those programs.
+    pub(super) of_programs: BTreeSet<String>,
 }
+
+/// With fewer results, a property may be silent for the time of a recovery by chance.
+const STEADY_RESULTS_MIN: u64 = 16;
 
 impl Baseline {
     /// The length of that run. A result goes on if one comes in the second half.
@@ -27,6 +32,9 @@ impl Baseline {
         for ((name, _), results) in properties(world).iter().zip(&running.results) {
             if results.active_ns.is_some_and(goes_on) {
                 baseline.properties.insert(name.clone());
+            }
+            if results.of_client_ns.is_some_and(goes_on) && results.client_results >= STEADY_RESULTS_MIN {
+                baseline.of_programs.insert(name.clone());
             }
         }
         for (position, (host, is_running)) in programs::states(world).into_iter().enumerate() {

@@ -49,13 +49,29 @@ fn must_go_on(world: &World<'_>, name: &str) -> bool {
 /// Returns what has not happened since the faults ended.
 fn missing_progress(world: &World<'_>) -> Option<String> {
     let (running, baseline) = (world.state::<Running>(), world.state::<Baseline>());
-    for (position, (host, is_running)) in programs::states(world).into_iter().enumerate() {
-        let is_silent = running.checked_ns.get(&host).is_none_or(|at_ns| *at_ns < fresh_ns(world));
-        if is_running && is_silent && baseline.programs.contains(&position) {
-            return Some(format!(
-                "the program on {} reported nothing that an invariant checks",
-                world.machine_name(host)
-            ));
+    let states = programs::states(world);
+    let is_silent = |host: &usize| running.checked_ns.get(host).is_none_or(|at_ns| *at_ns < fresh_ns(world));
+    // If some programs wait without faults, as for a lock, others may wait after them. One may use only a lost machine.
+    let has_lost_machine = world.system().members().any(|node| world.machines().is_absent(node));
+    let needs_each = baseline.programs.len() == states.len() && !has_lost_machine;
+    for (position, (host, is_running)) in states.iter().enumerate() {
+        if *is_running
+            && is_silent(host)
+            && baseline.programs.contains(&position)
+            && (needs_each || states.iter().all(|(other, _)| is_silent(other)))
+        {
+            let machine = world.machine_name(*host);
+            return Some(format!("the program on {machine} reported nothing that an invariant checks"));
+        }
+    }
+    for ((name, kind), results) in properties(world).iter().zip(&running.results) {
+        if *kind == PropertyKind::Invariant
+            && baseline.of_programs.contains(name)
+            && !states.is_empty()
+            && states.iter().all(|(_, is_running)| *is_running)
+            && results.of_client_ns < Some(fresh_ns(world))
+        {
+            return Some(format!("no program reported an event that `{name}` checks"));
         }
     }
     let is_expected =
@@ -66,7 +82,7 @@ fn missing_progress(world: &World<'_>) -> Option<String> {
 }
 
 fn require_progress(world: &mut World<'_>) -> Result<(), Stop> {
-    let Baseline { properties, programs } = world.state();
+    let Baseline { properties, programs, .. } = world.state();
     if properties.is_empty() && programs.is_empty() && !world.system().client.has_program() {
         world.record_gap(CoverageGap::NoProgressCheck);
     }
