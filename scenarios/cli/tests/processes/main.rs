@@ -158,6 +158,30 @@ fn own_clients_must_get_answers_after_the_faults() {
 }
 
 #[test]
+fn reads_do_not_hide_writes_that_never_work_again() {
+    for (bug, status, text) in [(None, 0, "1 pass"), (Some(Bug::RefusesKeyAfterRestart), 1, "`writes` checks")] {
+        let user = |env: env::Env<Fact>, _| async move {
+            for number in 0..=u64::MAX {
+                env.sleep(SECOND).await;
+                if ask(&env, "1".to_owned()).await.is_ok() {
+                    env.emit(Fact::Answered {});
+                }
+                if ask(&env, format!("3={number}")).await.is_ok() {
+                    env.emit(Fact::Started { count: 0 });
+                }
+            }
+        };
+        server(bug)
+            .clients("user", 1, user)
+            .invariant("reads", || (), |(), event| matches!(event.fact?, Fact::Answered {}).then_some(Ok(())))
+            .invariant("writes", || (), |(), event| matches!(event.fact?, Fact::Started { count: 0 }).then_some(Ok(())))
+            .recovers_within(2 * SECOND)
+            .scenario("s", |plan| _ = plan.wait(3 * SECOND).power_loss("server-1", SECOND / 10))
+            .test_command(ONCE, status, text);
+    }
+}
+
+#[test]
 fn a_fact_that_never_occurs_is_a_gap_and_one_with_other_fields_has_no_verdict() {
     with_keys(server(None)).scenario("s", power_loss).test_command(ONCE, 0, "not checked: the fact `answered`");
     let cluster = with_keys(server(Some(Bug::RenamesField))).invariant("counts-up", || 0, counts_up);

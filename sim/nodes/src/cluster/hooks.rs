@@ -23,7 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{
     Call, Me, assertions, obligations,
     registers::{Client, Workload},
-    steady::Samples,
+    steady::{self, Samples},
     system::{Declared, installed},
     traced,
 };
@@ -39,7 +39,8 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     let mut config = RunConfig::of(plan);
     config.describe_frame = |_, frame| message_kind::<F>(frame).unwrap_or_default().to_owned();
     // Each step may wait for each node, and the recovery for each key.
-    config.limit += times.patience.duration() * (plan.steps.len() * config.nodes.len() + cluster.keys as usize) as u32;
+    let waits = (plan.steps.len() * config.nodes.len()) as u64 + cluster.keys + steady::PATIENCE_FACTOR;
+    config.limit += times.patience.duration() * waits as u32;
     if !cluster.operations.is_empty() {
         config = config.with_process(OPERATOR);
     }

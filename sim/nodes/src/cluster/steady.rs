@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use env::event::Facts;
+use harness::plan::Nanos;
 use spin::Mutex;
 
 use super::{
@@ -14,9 +15,12 @@ use super::{
 };
 use crate::runner::{Runner, clients::Clients, progress};
 
-/// A count is steady if it grew in each of this many periods at the end of the recording run's steps.
+/// A count is steady if it grew in two of the last periods of the recording run's steps, once in their second half.
 const PERIODS: usize = 7;
 const PERIOD: Duration = Duration::from_secs(4);
+
+/// Such a count may grow rarely and at random times, so the run waits this many times longer than for other progress.
+pub(super) const PATIENCE_FACTOR: u64 = 10;
 
 /// The counts of the recording run, after each period.
 pub(super) type Samples = Arc<Mutex<Vec<Vec<u64>>>>;
@@ -40,7 +44,10 @@ impl<F: Facts> Running<F> {
     pub(super) fn record_steady_activity(&self) {
         let samples = self.samples.lock();
         let Some(last) = samples.last_chunk::<{ PERIODS + 1 }>() else { return };
-        let is_steady = |position: usize| last.array_windows().all(|[old, new]| old[position] != new[position]);
+        let is_steady = |position: usize| {
+            let has_grown = |[old, new]: &&[Vec<u64>; 2]| old[position] != new[position];
+            last.array_windows().filter(has_grown).count() > 1 && last[PERIODS / 2][position] != last[PERIODS][position]
+        };
         let (invariants, clients) = (&self.cluster.invariants, self.cluster.own_clients());
 
         let mut steady = Vec::new();
@@ -112,7 +119,7 @@ impl<F: Facts> Running<F> {
             let now = counts(runner);
             required.iter().find(|(position, _)| now[*position] == before[*position] && !has_one_returned())
         };
-        let limit = runner.times.patience;
+        let limit = Nanos(runner.times.patience.0 * PATIENCE_FACTOR);
         self.recovers_within(limit, || silent().is_none()).await;
         if let Some((_, missing)) = silent()
             && !watched.iter().any(Clients::are_idle)

@@ -13,7 +13,7 @@ use harness::{
     aiming::Aiming,
     check::{Check, CheckSpec},
     event::Value,
-    plan::{FactSpec, KnobSpec, Words, name::ROLES},
+    plan::{FactSpec, KnobSpec, Step, Words, name::ROLES},
     verdict::Class,
 };
 
@@ -26,7 +26,7 @@ use super::{
     outages, plans, registers,
     setup::Shape,
 };
-use crate::runner::{Action, OPERATOR, random};
+use crate::runner::{Action, OPERATOR, knobs, random};
 
 /// Lists a generic function for each position up to [`TABLE_MAX`], since the harness takes functions, not closures.
 macro_rules! for_each_position {
@@ -140,7 +140,12 @@ impl<F: Facts> System for Declared<F> {
     }
 
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
-        outages::is_as_tolerable(original, smaller)
+        // If syncs took no time, a regression test would accept a fix that only narrows the window before one.
+        let loses_power = |step: &Step<Action>| {
+            matches!(step.action, Action::PowerLoss { .. } | Action::Crash { .. } | Action::Restore {})
+        };
+        let keeps_syncs = knobs::get(smaller, knobs::DISK_SYNC) == knobs::get(original, knobs::DISK_SYNC);
+        (keeps_syncs || !smaller.steps.iter().any(loses_power)) && outages::is_as_tolerable(original, smaller)
     }
 
     fn example_nodes() -> Vec<String> {

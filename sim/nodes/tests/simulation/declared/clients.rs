@@ -149,7 +149,7 @@ fn with_two_users(ignores_one: bool, has_invariant_for_each: bool) -> Cluster<Fa
     let user = move |env: Env<Fact>, me: Me| async move {
         let began = env.now();
         for _ in 0..u64::MAX {
-            env.sleep(PAUSE).await;
+            env.sleep(10 * SECOND).await;
             // With an invariant for each fact, both users send both requests.
             for number in (1..=2).filter(|number| has_invariant_for_each || *number == me.number) {
                 let is_ignored = ignores_one && number == 2 && env.now().since(began) > 40 * SECOND;

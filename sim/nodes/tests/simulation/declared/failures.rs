@@ -2,10 +2,10 @@
 
 use std::{fs, path::PathBuf, time::Duration};
 
-use env::Env;
+use env::{Env, Open, Stat};
 use failpoints::point;
 use harness::invocation::SelectedTest;
-use sim::cluster::{Cluster, Me};
+use sim::cluster::{Cluster, Event, Me, Script, check};
 
 use super::{Fact, SECOND, plain, serve, site, with_clients};
 
@@ -88,4 +88,45 @@ fn a_slower_start_is_no_fix() {
     let replay = format!("replay {}", kept.display());
     cluster(Duration::ZERO, true).test_command(&replay, 0, "pass");
     cluster(20 * SECOND, false).test_command(&replay, 3, "before its first fault");
+}
+
+#[test]
+fn a_narrower_window_is_no_fix() {
+    // The bug: a number is reported before it is durable, by this much more than the time of a sync.
+    let cluster = |window: Option<Duration>| {
+        let server = move |env: Env<Fact>, _| async move {
+            let file = env.disk.open("count", Open::Create).await?;
+            env.disk.sync_dir("").await?;
+            let Some(Stat::File(mut bytes)) = env.disk.stat("count").await? else { unreachable!() };
+            while bytes < u64::MAX {
+                bytes += 1;
+                if let Some(window) = window {
+                    env.emit(Fact::Stored { bytes });
+                    env.sleep(window).await;
+                }
+                file.append("x".into()).await?;
+                file.sync().await?;
+                if window.is_none() {
+                    env.emit(Fact::Stored { bytes });
+                }
+                env.sleep(SECOND / 100).await;
+            }
+            std::io::Result::Ok(())
+        };
+        let grows = |last: &mut u64, event: Event<'_, Fact>| {
+            let Fact::Stored { bytes } = *event.fact? else { return None };
+            check!(bytes > std::mem::replace(last, bytes))
+        };
+        let loss = |plan: &mut Script| _ = plan.wait(SECOND).wait_up_to(SECOND).power_loss("server", SECOND);
+        Cluster::new().node("server", server).invariant("grows", || 0, grows).scenario("loss", loss)
+    };
+    let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("a_narrower_window_is_no_fix");
+    if SelectedTest::current().is_none() && out.exists() {
+        fs::remove_dir_all(&out).expect("an earlier test has left it");
+    }
+    let (found, kept) = (out.join("loss-1.toml"), out.join("kept.toml"));
+    cluster(Some(SECOND)).test_command(&format!("run loss --seed 1 --out {}", out.display()), 1, "grows");
+    cluster(Some(SECOND)).test_command(&format!("shrink {} -o {}", found.display(), kept.display()), 0, "kept.toml");
+    cluster(Some(Duration::ZERO)).test_command(&format!("replay {}", kept.display()), 1, "grows");
+    cluster(None).test_command(&format!("replay {}", kept.display()), 0, "pass");
 }

@@ -14,12 +14,12 @@ pub struct Baseline {
     pub(super) properties: BTreeSet<String>,
     /// The positions of the client's `programs` that finish, or whose events an invariant keeps checking.
     pub(super) programs: BTreeSet<usize>,
-    /// The names of the properties that keep checking many events of those programs.
+    /// The names of the properties that keep checking the events of those programs.
     pub(super) of_programs: BTreeSet<String>,
 }
 
-/// With fewer results, a property may be silent for the time of a recovery by chance.
-const STEADY_RESULTS_MIN: u64 = 16;
+/// Fewer results do not show that they recur.
+const STEADY_RESULTS_MIN: u64 = 3;
 
 impl Baseline {
     /// The length of that run. A result goes on if one comes in the second half.

@@ -18,9 +18,13 @@ use crate::{
 /// A result within this time after the faults may come from a message that they had held back.
 const QUIET: Nanos = Nanos::secs(1);
 
+/// An invariant may check rarely and at random times, so the run waits this many times longer than for other progress.
+const PATIENCE_FACTOR: u64 = 10;
+
 pub fn require_recovery(world: &mut World<'_>) -> Result<(), Stop> {
     catch_up(world)?;
     require_progress(world)?;
+    require_each_invariant(world)?;
     require_goals(world)
 }
 
@@ -64,16 +68,6 @@ fn missing_progress(world: &World<'_>) -> Option<String> {
             return Some(format!("the program on {machine} reported nothing that an invariant checks"));
         }
     }
-    for ((name, kind), results) in properties(world).iter().zip(&running.results) {
-        if *kind == PropertyKind::Invariant
-            && baseline.of_programs.contains(name)
-            && !states.is_empty()
-            && states.iter().all(|(_, is_running)| *is_running)
-            && results.of_client_ns < Some(fresh_ns(world))
-        {
-            return Some(format!("no program reported an event that `{name}` checks"));
-        }
-    }
     let is_expected =
         |(name, kind): &(String, PropertyKind)| *kind == PropertyKind::Invariant && must_go_on(world, name);
     let is_silent = running.checked_ns.values().all(|at_ns| *at_ns < fresh_ns(world));
@@ -95,6 +89,33 @@ fn require_progress(world: &mut World<'_>) -> Result<(), Stop> {
         }
         None => Ok(()),
     }
+}
+
+/// Returns an invariant that keeps checking the programs' events without faults, but has not done so since they ended.
+fn silent_invariant<'a>(world: &World<'a>) -> Option<&'a String> {
+    let states = programs::states(world);
+    if states.is_empty() || states.iter().any(|(_, is_running)| !is_running) {
+        return None;
+    }
+    let mut all = properties(world).iter().zip(&world.state::<Running>().results);
+    let ((name, _), _) = all.find(|((name, kind), results)| {
+        *kind == PropertyKind::Invariant
+            && world.state::<Baseline>().of_programs.contains(name)
+            && results.of_client_ns < Some(fresh_ns(world))
+    })?;
+    Some(name)
+}
+
+fn require_each_invariant(world: &mut World<'_>) -> Result<(), Stop> {
+    if silent_invariant(world).is_none() {
+        return Ok(());
+    }
+    let limit = Nanos(world.system().limits.recovery.0 * PATIENCE_FACTOR);
+    let until_ns = world.deadline_after(limit);
+    work_until(world, until_ns, &|world| silent_invariant(world).is_none())?;
+    let Some(name) = silent_invariant(world) else { return Ok(()) };
+    let detail = format!("no program reported an event that `{name}` checks for {limit} after all faults ended");
+    report(world, PROGRESS_CHECK, "no-progress", detail)
 }
 
 fn require_goals(world: &mut World<'_>) -> Result<(), Stop> {
