@@ -33,6 +33,7 @@ mod commands;
 mod hooks;
 mod invariant;
 mod linearizable;
+mod moved_faults;
 mod obligations;
 mod observed;
 mod outages;

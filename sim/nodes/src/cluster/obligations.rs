@@ -3,15 +3,19 @@
 //! As in a system file, each declaration is an obligation that some run must meet. A regression test must meet the
 //! conditions of its failure, because a slower start can move its faults before the first write.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    collections::BTreeSet,
+    marker::PhantomData,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use env::event::Facts;
 use harness::{
     Outcome, Plan, RunOptions,
-    any::{AnyPlan, Backend},
+    any::{Aim, AnyPlan, Backend},
     evidence::{Ending, Evidence, Row, Term},
     limits::Limit,
     obligations::{CAMPAIGN_RUNS, DEFAULT_RUNS},
@@ -20,6 +24,7 @@ use harness::{
 
 use super::{
     hooks::message_kind,
+    moved_faults,
     observed::Observed,
     system::{Declared, installed},
 };
@@ -74,9 +79,9 @@ impl Subject {
 }
 
 /// Describes the terms of this module, and compares the conditions of a failure with those of a later run.
-pub(super) struct Obligations;
+pub(super) struct Obligations<F>(pub(super) PhantomData<fn() -> F>);
 
-impl Backend for Obligations {
+impl<F: Facts> Backend for Obligations<F> {
     fn describe_term(&self, term: &Term) -> Option<String> {
         let (first, second) = (term.name(0), term.name(1));
         Some(match term.kind() {
@@ -89,6 +94,11 @@ impl Backend for Obligations {
 
     fn add_needs(&self, _: &AnyPlan, _: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
         needs.had.extend(evidence.conditions().cloned());
+    }
+
+    fn other_aims(&self, plan: &AnyPlan, _: &BTreeSet<usize>) -> Vec<Aim> {
+        let variants = moved_faults::variants::<F>(&plan.typed()).into_iter();
+        variants.map(|(variant, position)| Aim { plan: plan.erase_plan(variant), position: Some(position) }).collect()
     }
 
     fn unmet_needs(&self, _: &AnyPlan, result: &Outcome, needs: &Needs) -> Vec<Term> {

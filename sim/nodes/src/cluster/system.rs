@@ -136,7 +136,7 @@ impl<F: Facts> System for Declared<F> {
     }
 
     fn backend() -> Option<harness::system::BackendHandle> {
-        Some(harness::any::handle(&Obligations))
+        Some(harness::any::handle(&Obligations::<F>(PhantomData)))
     }
 
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {

@@ -4,7 +4,11 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use env::{Env, Open, Stat};
 use failpoints::point;
-use harness::invocation::SelectedTest;
+use futures::FutureExt as _;
+use harness::{
+    invocation::SelectedTest,
+    plan::{Nanos, On},
+};
 use sim::cluster::{Cluster, Event, Me, Script, check};
 
 use super::{Fact, SECOND, plain, serve, site, with_clients};
@@ -61,6 +65,15 @@ fn a_plan_runs_only_on_its_own_test() {
     }
 }
 
+/// Returns a directory that is the same in each process of a test.
+fn empty_directory(name: &str) -> PathBuf {
+    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
+    if SelectedTest::current().is_none() && path.exists() {
+        fs::remove_dir_all(&path).expect("an earlier test has left it");
+    }
+    path
+}
+
 #[test]
 fn a_slower_start_is_no_fix() {
     let cluster = |start: Duration, is_fixed: bool| {
@@ -75,11 +88,7 @@ fn a_slower_start_is_no_fix() {
         with_clients(Cluster::new().node("server", server))
             .scenario("loss", |plan| _ = plan.wait(SECOND).power_loss("server", SECOND))
     };
-    // Each process of this test must use the same directory.
-    let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("a_slower_start_is_no_fix");
-    if SelectedTest::current().is_none() && out.exists() {
-        fs::remove_dir_all(&out).expect("an earlier test has left it");
-    }
+    let out = empty_directory("a_slower_start_is_no_fix");
     let (run, replay) = (format!("run loss --seed 1 --out {}", out.display()), out.join("loss-1.toml"));
     cluster(Duration::ZERO, false).test_command(&run, 1, "no-order");
     let kept = out.join("kept.toml");
@@ -120,13 +129,46 @@ fn a_narrower_window_is_no_fix() {
         let loss = |plan: &mut Script| _ = plan.wait(SECOND).wait_up_to(SECOND).power_loss("server", SECOND);
         Cluster::new().node("server", server).invariant("grows", || 0, grows).scenario("loss", loss)
     };
-    let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("a_narrower_window_is_no_fix");
-    if SelectedTest::current().is_none() && out.exists() {
-        fs::remove_dir_all(&out).expect("an earlier test has left it");
-    }
+    let out = empty_directory("a_narrower_window_is_no_fix");
     let (found, kept) = (out.join("loss-1.toml"), out.join("kept.toml"));
     cluster(Some(SECOND)).test_command(&format!("run loss --seed 1 --out {}", out.display()), 1, "grows");
     cluster(Some(SECOND)).test_command(&format!("shrink {} -o {}", found.display(), kept.display()), 0, "kept.toml");
     cluster(Some(Duration::ZERO)).test_command(&format!("replay {}", kept.display()), 1, "grows");
     cluster(None).test_command(&format!("replay {}", kept.display()), 0, "pass");
+}
+
+#[test]
+fn an_earlier_fact_is_no_fix() {
+    // The bug: a marker is durable for a moment after the fact, and the server cannot start with it.
+    let cluster = |delay: Duration, is_fixed: bool| {
+        let server = move |env: Env<Fact>, me: Me| async move {
+            assert!(is_fixed || env.disk.stat("marker").await?.is_none(), "the marker is left");
+            env.spawn("serve", serve(env.clone(), me).map(drop));
+            env.sleep(SECOND).await;
+            if !delay.is_zero() {
+                env.emit(Fact::Stored { bytes: 99 });
+                env.sleep(delay).await;
+            }
+            env.disk.open("marker", Open::Create).await?;
+            env.disk.sync_dir("").await?;
+            if delay.is_zero() {
+                env.emit(Fact::Stored { bytes: 99 });
+            }
+            env.sleep(SECOND / 10).await;
+            env.disk.remove("marker").await?;
+            env.disk.sync_dir("").await?;
+            std::future::pending::<std::io::Result<()>>().await
+        };
+        let loss = |plan: &mut Script| {
+            plan.when(On::new("stored", Nanos::secs(5)).with("bytes", 99)).power_loss("reporter", SECOND);
+        };
+        with_clients(Cluster::new().node("server", server)).scenario("loss", loss)
+    };
+    let out = empty_directory("an_earlier_fact_is_no_fix");
+    let (found, kept) = (out.join("loss-1.toml"), out.join("kept.toml"));
+    cluster(Duration::ZERO, false).test_command(&format!("run loss --seed 1 --out {}", out.display()), 1, "is left");
+    let shrink = format!("shrink {} -o {}", found.display(), kept.display());
+    cluster(Duration::ZERO, false).test_command(&shrink, 0, "kept.toml");
+    cluster(SECOND / 2, false).test_command(&format!("replay {}", kept.display()), 1, "is left");
+    cluster(SECOND / 2, true).test_command(&format!("replay {}", kept.display()), 0, "pass");
 }
