@@ -39,8 +39,7 @@ fn cluster() -> Cluster<Fact> {
         .messages(raft_kv::MESSAGE_KINDS, raft_kv::message_kind)
         .role("leader", "elected")
         .tolerates([Tolerate::DiskErrors, Tolerate::LostMinority, Tolerate::LostMajority("recover")])
-        // A random plan could roll back after `finalize`, which the store does not support.
-        .without(["rollback"])
+        .no_rollback_after("finalize")
         .operation("split", |env, call| async move { Client::new(env, call.nodes).split(call.argument % KEYS).await })
         .operation("compact", |env, call| async move { Client::new(env, call.nodes).compact(&call.node).await })
         .operation("finalize", |env, call| async move { Client::new(env, call.nodes).finalize(&call.lost).await })

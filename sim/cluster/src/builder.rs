@@ -13,8 +13,8 @@ use env::{BoxFuture, Env, event::Facts};
 use failpoints::{DefectTable, SiteTable};
 
 use crate::{
-    Call, Checked, Entry, Event, Exit, Me, Script, Simulator, Tolerate,
-    definition::{Body, Definition, Group, Operate, Program},
+    Allowed, Call, Checked, Entry, Event, Exit, Me, Script, Simulator, Tolerate,
+    definition::{Body, Definition, Group, LOSS, Operate, Program},
     property::Property,
     registers,
 };
@@ -281,6 +281,54 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
             Box::pin(async move { operation.await.map_err(|error| error.to_string()) })
         });
         self.definition.operations.push((name, operate));
+        self
+    }
+
+    /// Calls an operation only for the nodes of a group, or for the node that has a [role](Cluster::role).
+    pub fn targets(mut self, operation: &'static str, group_or_role: &'static str) -> Self {
+        self.definition.targets.push((operation, group_or_role));
+        self
+    }
+
+    /// Calls an operation only for the nodes that `nodes` has last returned, and for none before its first result.
+    ///
+    /// Like the closure of an [invariant](Cluster::invariant), it sees each event, and may return `None`.
+    pub fn allow<T: Send + 'static>(
+        mut self,
+        operation: &'static str,
+        state: impl Fn() -> T + Send + Sync + 'static,
+        nodes: impl Fn(&mut T, Event<'_, F>) -> Allowed + Send + Sync + 'static,
+    ) -> Self {
+        self.definition.guards.push(Property::new(operation, state, nodes));
+        self
+    }
+
+    /// Like [`Cluster::allow`], for the nodes that may be lost or lose data. It does not concern a lost majority.
+    pub fn allow_loss<T: Send + 'static>(
+        self,
+        state: impl Fn() -> T + Send + Sync + 'static,
+        nodes: impl Fn(&mut T, Event<'_, F>) -> Allowed + Send + Sync + 'static,
+    ) -> Self {
+        self.allow(LOSS, state, nodes)
+    }
+
+    /// Rolls no node back once this operation has been called, even if it failed.
+    pub fn no_rollback_after(mut self, operation: &'static str) -> Self {
+        self.definition.rollback_ends.push(operation);
+        self
+    }
+
+    /// Adds the node `GROUP-spare` to a group. It stays off until a plan starts it, with [`Me::joins`]. `operation` is
+    /// then called for it until it succeeds.
+    pub fn spare(mut self, group: &'static str, operation: &'static str) -> Self {
+        self.definition.spares.push((group, operation));
+        self
+    }
+
+    /// Adds a setting, which all processes read with [`Me::setting`]. Each plan draws one value, and saves it.
+    /// `shrink` prefers the first.
+    pub fn setting(mut self, name: &'static str, values: impl IntoIterator<Item: ToString>) -> Self {
+        self.definition.settings.push((name, values.into_iter().map(|value| value.to_string()).collect()));
         self
     }
 

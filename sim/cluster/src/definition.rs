@@ -7,10 +7,19 @@ use env::{BoxFuture, Env};
 use failpoints::{DefectTable, SiteTable};
 use runs::plan::Nanos;
 
-use crate::{Call, Exit, Me, Script, property::Property, registers::Connect};
+use crate::{Allowed, Call, Exit, Me, Script, property::Property, registers::Connect};
 
 /// The default of `Cluster::keys`.
 const KEYS: u64 = 8;
+
+/// The name of the guard of `Cluster::allow_loss`.
+pub const LOSS: &str = "loss";
+
+/// The end of the name of a group's spare node.
+const SPARE_SUFFIX: &str = "-spare";
+
+/// After the name of an operation, it gives the role of a node for which that operation is allowed.
+pub const TARGET_SUFFIX: &str = "-target";
 
 /// The scenario that upgrades through all releases, and the time for which each of them works.
 const ALL_RELEASES: &str = "all-releases";
@@ -37,6 +46,14 @@ pub struct Definition<F> {
     pub messages: Vec<&'static str>,
     pub message_kind: Option<Classify>,
     pub operations: Vec<(&'static str, Operate<F>)>,
+    /// The name of an operation, and the group or the role that it is for.
+    pub targets: Vec<(&'static str, &'static str)>,
+    /// The closures of `Cluster::allow`, each with the name of its operation, or [`LOSS`].
+    pub guards: Vec<Property<F, Allowed>>,
+    pub rollback_ends: Vec<&'static str>,
+    /// The name of a group, and the operation that adds its spare node.
+    pub spares: Vec<(&'static str, &'static str)>,
+    pub settings: Vec<(&'static str, Vec<String>)>,
     /// The name of each role, and the fact that confers it.
     pub roles: Vec<(&'static str, &'static str)>,
     pub invariants: Vec<Property<F>>,
@@ -94,6 +111,17 @@ pub enum Tolerate {
     /// At least half of the nodes in a group are lost for good, and the operation with this name recovers the rest.
     /// Clients pause for at least five seconds before the loss, so that the survivors have all writes.
     LostMajority(&'static str),
+    /// One node loses its disk, and starts again with [`Me::joins`]. The system must add it again by itself.
+    LostDisk,
+    /// Like [`Tolerate::LostDisk`], but the operation with this name is then called for the node until it succeeds.
+    Replacement(&'static str),
+    /// On one node, a byte reads wrong in a file that matches this pattern. The node may then return an error.
+    DamagedFile(&'static str),
+}
+
+/// Returns the variable through which real processes get a setting.
+pub fn setting_variable(name: &str) -> String {
+    format!("{}_SETTING", name.to_uppercase().replace('-', "_"))
 }
 
 impl<F> Definition<F> {
@@ -116,6 +144,11 @@ impl<F> Definition<F> {
             messages: Vec::new(),
             message_kind: None,
             operations: Vec::new(),
+            targets: Vec::new(),
+            guards: Vec::new(),
+            rollback_ends: Vec::new(),
+            spares: Vec::new(),
+            settings: Vec::new(),
             roles: Vec::new(),
             invariants: Vec::new(),
             goals: Vec::new(),
@@ -147,6 +180,10 @@ impl<F> Definition<F> {
         self.scenarios.push((ALL_RELEASES, Box::new(write)));
     }
 
+    pub fn release_position(&self, release: &str) -> Option<usize> {
+        self.releases.iter().position(|other| *other == release)
+    }
+
     pub fn recovery_limit(&self) -> Option<Nanos> {
         self.recovers_within.map(|limit| Nanos(limit.as_nanos() as u64))
     }
@@ -159,9 +196,57 @@ impl<F> Definition<F> {
         })
     }
 
+    /// Returns the operation that adds a node after the loss of its disk.
+    pub fn replacement(&self) -> Option<&'static str> {
+        self.tolerated.iter().find_map(|fault| match fault {
+            Tolerate::Replacement(operation) => Some(*operation),
+            _ => None,
+        })
+    }
+
+    pub fn has_wipes(&self) -> bool {
+        self.replacement().is_some() || self.tolerated.contains(&Tolerate::LostDisk)
+    }
+
+    pub fn damaged_files(&self) -> Vec<&'static str> {
+        let pattern = |fault: &Tolerate| if let Tolerate::DamagedFile(pattern) = fault { Some(*pattern) } else { None };
+        self.tolerated.iter().filter_map(pattern).collect()
+    }
+
+    /// Returns the operations that are called only after a loss or a join.
+    pub fn reserved_operations(&self) -> Vec<&'static str> {
+        let of_spares = self.spares.iter().map(|(_, operation)| *operation);
+        of_spares.chain(self.recovery()).chain(self.replacement()).collect()
+    }
+
+    /// Returns the group or the role that an operation is for.
+    pub fn target(&self, operation: &str) -> Option<&'static str> {
+        self.targets.iter().find(|(name, _)| *name == operation).map(|(_, target)| *target)
+    }
+
+    /// Returns the name of a group's spare node.
+    pub fn spare_of(&self, group: &Group<F>) -> Option<String> {
+        self.spares.iter().find(|(name, _)| *name == group.name).map(|(name, _)| format!("{name}{SPARE_SUFFIX}"))
+    }
+
+    /// Returns the operation that adds `node`, if that is a spare.
+    pub fn spare_operation(&self, node: &str) -> Option<&'static str> {
+        let group = node.strip_suffix(SPARE_SUFFIX)?;
+        self.spares.iter().find(|(name, _)| *name == group).map(|(_, operation)| *operation)
+    }
+
+    /// Returns the names of a group's first `count` nodes, and then that of its spare.
+    pub fn peers(&self, group: &Group<F>, count: u64) -> Vec<String> {
+        group.names(count).into_iter().chain(self.spare_of(group)).collect()
+    }
+
+    pub fn group_of(&self, node: &str) -> Option<&Group<F>> {
+        self.groups.iter().find(|group| self.peers(group, *group.range().end()).iter().any(|name| name == node))
+    }
+
     /// Returns the names of the nodes in the largest cluster.
     pub fn node_names(&self) -> Vec<String> {
-        self.groups.iter().flat_map(|group| group.names(*group.range().end())).collect()
+        self.groups.iter().flat_map(|group| self.peers(group, *group.range().end())).collect()
     }
 
     pub fn register_clients(&self) -> Vec<String> {

@@ -25,7 +25,7 @@ pub use crate::{
     builder::Cluster,
     definition::{Definition, Tolerate},
     process::{Call, Exit, Me, Stop},
-    property::{Checked, Event},
+    property::{Allowed, Checked, Event},
     script::Script,
 };
 

@@ -46,6 +46,11 @@ impl<F: 'static> Definition<F> {
             messages: self.messages,
             message_kind: self.message_kind,
             operations: self.operations.into_iter().map(|(name, old)| (name, operate(old))).collect(),
+            targets: self.targets,
+            guards: self.guards.into_iter().map(|guard| map_property(guard, unwrap)).collect(),
+            rollback_ends: self.rollback_ends,
+            spares: self.spares,
+            settings: self.settings,
             roles: self.roles,
             invariants: properties(self.invariants),
             goals: properties(self.goals),
@@ -62,8 +67,11 @@ impl<F: 'static> Definition<F> {
     }
 }
 
-fn map_property<F: 'static, G: 'static>(Property { name, create }: Property<F>, unwrap: fn(&G) -> &F) -> Property<G> {
-    let create = move || -> Closure<G> {
+fn map_property<F: 'static, G: 'static, R: 'static>(
+    Property { name, create }: Property<F, R>,
+    unwrap: fn(&G) -> &F,
+) -> Property<G, R> {
+    let create = move || -> Closure<G, R> {
         let mut closure = create();
         Box::new(move |Event { node, incarnation, time, fact, simulator, nodes }| {
             closure(Event { node, incarnation, time, fact: fact.map(unwrap), simulator, nodes })

@@ -6,6 +6,7 @@ use runs::plan::{Action as _, vocabulary::HAND_WRITTEN};
 use crate::{
     Definition, OPERATOR, RANDOM, ROLLBACK, Tolerate,
     action::{Action, ROLES},
+    definition::{LOSS, TARGET_SUFFIX, setting_variable},
 };
 
 /// The most processes in a group, and the most keys.
@@ -19,41 +20,73 @@ const RECOVERY_SECONDS_MAX: u64 = 600;
 
 /// Returns the first mistake that shows without running the cluster.
 pub fn check<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
-    let recoveries = cluster.tolerated.iter().filter(|fault| matches!(fault, Tolerate::LostMajority(_)));
-    let calls: Vec<&str> = cluster.single_calls.iter().copied().chain(recoveries.map(|_| "LostMajority")).collect();
+    let single_faults = cluster.tolerated.iter().filter_map(|fault| match fault {
+        Tolerate::LostMajority(_) => Some("LostMajority"),
+        Tolerate::LostDisk | Tolerate::Replacement(_) => Some("LostDisk` or `Replacement"),
+        _ => None,
+    });
+    let calls: Vec<&str> = cluster.single_calls.iter().copied().chain(single_faults).collect();
     if let Some(method) = calls.iter().find(|method| calls.iter().filter(|other| other == method).count() > 1) {
         return Err(format!("`{method}` is given twice; combine both, or use one test for each"));
     }
     check_sizes(cluster)?;
     check_names(cluster)?;
-
-    let facts: Vec<&str> = F::kinds().iter().map(|fact| fact.name).collect();
-    if let Some((role, fact)) = cluster.roles.iter().find(|(_, fact)| !facts.contains(fact)) {
-        return Err(format!("the role `{role}` names the unknown fact `{fact}`; use one of: {}", facts.join(", ")));
-    }
-    let groups: Vec<&str> = cluster.groups.iter().map(|group| group.name).collect();
-    for (group, fact) in &cluster.ready {
-        if let Some((name, known)) = [(group, &groups), (fact, &facts)].into_iter().find(|(it, all)| !all.contains(it))
-        {
-            return Err(format!(
-                "`ready` takes a group and a fact, but got `{name}`; use one of: {}",
-                known.join(", ")
-            ));
+    check_references(cluster)?;
+    for (name, values) in &cluster.settings {
+        // Real processes get a value through a variable of the shell.
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.,:/=+ ".contains(letter);
+        if values.is_empty() || !values.concat().chars().all(is_plain) {
+            return Err(format!("the setting `{name}` needs values of letters, digits, spaces and `-_.,:/=+`"));
         }
-    }
-    for (group, release, _) in &cluster.release_programs {
-        let lists = [(group, &groups), (release, &cluster.releases)];
-        if let Some((name, known)) = lists.into_iter().find(|(it, all)| !all.contains(it)) {
-            let known = known.join(", ");
-            return Err(format!("`release_program` takes a group and a release, but `{name}` is none of: {known}"));
-        }
-    }
-    if let Some(name) = cluster.recovery().filter(|name| cluster.operations.iter().all(|(it, _)| it != name)) {
-        return Err(format!("`Tolerate::LostMajority` names the unknown operation `{name}`; add it with `operation`"));
     }
     let kinds: Vec<&str> = Action::KINDS.iter().map(|kind| kind.name).filter(|kind| *kind != "note").collect();
     if let Some(kind) = cluster.without.iter().find(|kind| **kind != ROLLBACK && !kinds.contains(kind)) {
         return Err(format!("`without` cannot leave out `{kind}`; use one of: {ROLLBACK}, {}", kinds.join(", ")));
+    }
+    Ok(())
+}
+
+/// Checks that each name in a declaration has been declared itself.
+fn check_references<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
+    let require = |place: &str, what: &str, name: &str, known: &[&str]| match known {
+        _ if known.contains(&name) => Ok(()),
+        [] => Err(format!("{place} names the unknown {what} `{name}`; declare it")),
+        _ => Err(format!("{place} names the unknown {what} `{name}`; use one of: {}", known.join(", "))),
+    };
+    let facts: Vec<&str> = F::kinds().iter().map(|fact| fact.name).collect();
+    let groups: Vec<&str> = cluster.groups.iter().map(|group| group.name).collect();
+    let operations: Vec<&str> = cluster.operations.iter().map(|(name, _)| *name).collect();
+    let targets: Vec<&str> = groups.iter().copied().chain(cluster.roles.iter().map(|(name, _)| *name)).collect();
+
+    for (role, fact) in &cluster.roles {
+        require(&format!("the role `{role}`"), "fact", fact, &facts)?;
+    }
+    for (group, fact) in &cluster.ready {
+        require("`ready`", "group", group, &groups)?;
+        require("`ready`", "fact", fact, &facts)?;
+    }
+    for (group, release, _) in &cluster.release_programs {
+        require("`release_program`", "group", group, &groups)?;
+        require("`release_program`", "release", release, &cluster.releases)?;
+    }
+    for (group, operation) in &cluster.spares {
+        require("`spare`", "group", group, &groups)?;
+        require("`spare`", "operation", operation, &operations)?;
+    }
+    for (operation, target) in &cluster.targets {
+        require("`targets`", "operation", operation, &operations)?;
+        require("`targets`", "group or role", target, &targets)?;
+    }
+    for guard in cluster.guards.iter().filter(|guard| guard.name != LOSS) {
+        require("`allow`", "operation", guard.name, &operations)?;
+    }
+    for operation in &cluster.rollback_ends {
+        require("`no_rollback_after`", "operation", operation, &operations)?;
+    }
+    for (place, operation) in
+        [("`Tolerate::LostMajority`", cluster.recovery()), ("`Tolerate::Replacement`", cluster.replacement())]
+    {
+        operation.map_or(Ok(()), |operation| require(place, "operation", operation, &operations))?;
     }
     Ok(())
 }
@@ -106,10 +139,17 @@ fn check_sizes<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
 
 fn check_names<F: Facts>(cluster: &Definition<F>) -> Result<(), String> {
     let processes = [cluster.node_names(), cluster.client_names()].concat();
-    let roles = cluster.roles.iter().map(|(name, _)| *name);
+    let targets: Vec<String> = cluster.guards.iter().map(|guard| format!("{}{TARGET_SUFFIX}", guard.name)).collect();
+    let roles = cluster.roles.iter().map(|(name, _)| *name).chain(targets.iter().map(String::as_str));
+    let variables: Vec<String> = cluster.settings.iter().map(|(name, _)| setting_variable(name)).collect();
     let properties =
         cluster.invariants.iter().chain(&cluster.goals).chain(&cluster.sometimes).map(|property| property.name);
-    let lists: [(&str, Vec<&str>, &[&str]); 7] = [
+    let lists: [(&str, Vec<&str>, &[&str]); 12] = [
+        ("operation in `allow`", cluster.guards.iter().map(|guard| guard.name).collect(), &[]),
+        ("operation in `targets`", cluster.targets.iter().map(|(name, _)| *name).collect(), &[]),
+        ("group in `spare`", cluster.spares.iter().map(|(name, _)| *name).collect(), &[]),
+        ("setting", cluster.settings.iter().map(|(name, _)| *name).collect(), &[]),
+        ("variable of a setting", variables.iter().map(String::as_str).collect(), &[]),
         (
             "process or role",
             processes.iter().map(String::as_str).chain(roles).collect(),

@@ -1,6 +1,6 @@
 //! The arguments and the result of the functions that run in a cluster's processes.
 
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{any::type_name, fmt, path::PathBuf, str::FromStr, sync::Arc};
 
 use env::BoxFuture;
 
@@ -12,14 +12,21 @@ pub struct Me {
     pub name: String,
     /// The number in its name, or 1.
     pub number: u64,
-    /// The names in its group, in order, including its own.
+    /// The names in its group, in order, including its own. A spare node is the last.
     pub peers: Vec<String>,
+    /// The peers that form the first cluster, which are all but a spare node.
+    pub founders: Vec<String>,
+    /// Whether the node joins a cluster that exists already, because it is a spare or has lost its disk. Like an
+    /// option `--join`, it stays true after a restart.
+    pub joins: bool,
     /// The names of all nodes, in order.
     pub nodes: Vec<String>,
     /// The release that the process runs as, or an empty string.
     pub release: String,
     /// The directory of a real process that survives its restarts. On madsim, use `env.disk`.
     pub directory: PathBuf,
+    #[doc(hidden)]
+    pub settings: Vec<(&'static str, String)>,
     stop: Arc<dyn Stop>,
 }
 
@@ -33,7 +40,23 @@ impl Me {
     #[doc(hidden)]
     pub fn new(name: String, peers: Vec<String>, nodes: Vec<String>, release: String, stop: Arc<dyn Stop>) -> Self {
         let number = 1 + peers.iter().take_while(|peer| **peer != name).count() as u64;
-        Self { name, number, peers, nodes, release, directory: PathBuf::new(), stop }
+        let (founders, directory) = (peers.clone(), PathBuf::new());
+        Self { name, number, peers, founders, joins: false, nodes, release, directory, settings: Vec::new(), stop }
+    }
+
+    /// Returns the value that this run has for a [setting](crate::Cluster::setting).
+    ///
+    /// # Panics
+    /// If the cluster has no such setting, or if its value is no `T`.
+    #[track_caller]
+    pub fn setting<T: FromStr>(&self, name: &str) -> T {
+        let Some((_, value)) = self.settings.iter().find(|(other, _)| *other == name) else {
+            panic!("the cluster has no setting `{name}`; declare it with `Cluster::setting`");
+        };
+        let Ok(parsed) = value.parse() else {
+            panic!("the value `{value}` of the setting `{name}` is no `{}`; correct it", type_name::<T>());
+        };
+        parsed
     }
 
     /// Completes when a `stop` or an `upgrade` asks the process to shut down. It is killed if it does not return

@@ -28,6 +28,7 @@
 //!
 //! `docs/cluster.md` is the guide.
 
+mod allowed;
 mod assertions;
 mod commands;
 mod hooks;
@@ -36,6 +37,7 @@ mod linearizable;
 mod moved_faults;
 mod obligations;
 mod observed;
+mod operator;
 mod outages;
 mod plans;
 mod recovery;
@@ -47,7 +49,7 @@ mod system;
 mod traced;
 mod unserved;
 
-pub use ::cluster::{Call, Checked, Event, Me, Script, Tolerate, check};
+pub use ::cluster::{Allowed, Call, Checked, Event, Me, Script, Tolerate, check};
 
 pub use self::commands::Tasks;
 

@@ -71,10 +71,10 @@ impl Part {
     /// Returns the shell command that plays this part. `simulation` is `None` for a program's `main`.
     pub fn command(&self, simulation: Option<&Simulation>) -> String {
         let (name, before, redirection) = match self {
-            Self::Node { group, release } => (format!("node:{group}:{release}"), "", ""),
+            // A command gets these variables only if it mentions them.
+            Self::Node { group, release } => (format!("node:{group}:{release}"), "JOINS=$JOINS ", ""),
             Self::Client(name) => (format!("client:{name}"), "", ""),
             Self::Keys => ("keys".to_owned(), "", " 0>&1"),
-            // A command gets this variable only if it mentions it.
             Self::Operation(name) => (format!("operation:{name}"), "ARGUMENT=$ARGUMENT ", ""),
             Self::Monitor => ("monitor".to_owned(), "", " 0>&1"),
             Self::Scenario(name) => (format!("scenario:{name}"), "", " 0>&1"),

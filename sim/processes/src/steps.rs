@@ -5,6 +5,7 @@ use std::fmt;
 use cluster::{
     Definition, Script,
     action::{Action, CrashKeep, DiskFault, Release},
+    definition::TARGET_SUFFIX,
 };
 use env::event::Facts;
 use runs::{
@@ -55,7 +56,7 @@ struct Translator<'a, F> {
 }
 
 pub fn smallest_cluster<F>(cluster: &Definition<F>) -> Vec<String> {
-    cluster.groups.iter().flat_map(|group| group.names(*group.range().start())).collect()
+    cluster.groups.iter().flat_map(|group| cluster.peers(group, *group.range().start())).collect()
 }
 
 /// Returns the plan of the scenario at `position`.
@@ -167,6 +168,9 @@ impl<F: Facts> Translator<'_, F> {
     }
 
     fn target(&self, name: &str) -> Result<String, Untranslated> {
+        if self.cluster.guards.iter().any(|guard| name.strip_suffix(TARGET_SUFFIX) == Some(guard.name)) {
+            return Err(Untranslated::Unsupported(format!("the role `{name}`")));
+        }
         let is_role = name == "reporter" || self.cluster.roles.iter().any(|(role, _)| *role == name);
         match name.strip_prefix("not ") {
             Some(other) => Ok(format!("not {}", self.target(other)?)),
@@ -183,7 +187,7 @@ impl<F: Facts> Translator<'_, F> {
     }
 
     fn release(&self, release: &Release) -> Result<(&'static str, String), Untranslated> {
-        let position = self.cluster.releases.iter().position(|known| *known == release.as_str());
+        let position = self.cluster.release_position(release.as_str());
         let position = position.ok_or_else(|| Untranslated::Invalid(format!("there is no release `{release}`")))?;
         Ok(("release", (position + 1).to_string()))
     }
@@ -200,6 +204,9 @@ impl<F: Facts> Translator<'_, F> {
             Action::PowerLoss { keep, down, .. } => self.add_power_loss(node, *keep, *down).ok_or_else(unsupported)?,
             Action::Crash { keep, .. } => self.add_power_loss(node, *keep, OPEN_ENDED).ok_or_else(unsupported)?,
             Action::Stop { .. } => self.add("restart", &[node, ("down", toml(&OPEN_ENDED))]),
+            Action::Restart { node: spare, .. } if self.cluster.spare_operation(spare.as_str()).is_some() => {
+                self.add("admin", &[("name", quoted(&system_file::join_table(spare.as_str())))]);
+            }
             Action::Restart { release: None, .. } => self.add("start", &[node]),
             Action::Restart { release: Some(release), .. } => self.add("start", &[node, self.release(release)?]),
             Action::Restore {} => {
@@ -291,7 +298,8 @@ impl<F: Facts> Translator<'_, F> {
     }
 
     fn add_upgrade(&mut self, release: &Release, every: Option<Nanos>, count: Option<u64>) -> Result<(), Untranslated> {
-        for (position, name) in self.nodes.iter().take(count.map_or(usize::MAX, |count| count as usize)).enumerate() {
+        let founders = self.nodes.iter().filter(|name| self.cluster.spare_operation(name).is_none());
+        for (position, name) in founders.take(count.map_or(usize::MAX, |count| count as usize)).enumerate() {
             if let Some(every) = every.filter(|_| position > 0) {
                 self.wait(every);
             }

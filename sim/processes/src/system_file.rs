@@ -1,10 +1,12 @@
 //! Translates the definition of a cluster into a system file.
 
+mod admin;
+
 use std::{fmt::Write as _, path::PathBuf, time::Duration};
 
 use cluster::{
     Definition, ROLLBACK, Script, Tolerate,
-    definition::{Body, Group, Program},
+    definition::{Body, Group, Program, setting_variable},
     mistakes,
     property::Property,
     test::{Simulation, Workspace},
@@ -12,6 +14,7 @@ use cluster::{
 use env::event::Facts;
 use runs::plan::{Nanos, field::quoted};
 
+pub use self::admin::{LOSE, WIPE, join_table, restricted_tables};
 use crate::{
     part::{DEFECTS_VARIABLE, Part},
     steps,
@@ -22,10 +25,6 @@ pub const TEST_LINK: &str = "test";
 
 /// The file with the values of `Cluster::pass_variables`. Plans only refer to them.
 pub const VARIABLES_FILE: &str = ".env";
-
-/// The procedures that the steps `lose` and `wipe` run.
-pub const LOSE: &str = "lose-node";
-pub const WIPE: &str = "wipe-node";
 
 /// The default of `Cluster::recovers_within`.
 const RECOVERY: Duration = Duration::from_secs(60);
@@ -121,7 +120,9 @@ impl SystemFile {
         writer.add_clients();
         writer.add_monitor();
         writer.add_roles();
+        writer.add_settings();
         writer.add_operations();
+        writer.add_member_changes();
         writer.add_scenarios()?;
         writer.add_run(workspace);
         if !cluster.messages.is_empty() {
@@ -186,8 +187,13 @@ impl<F: Facts> Writer<'_, F> {
             // As on madsim, a stop completes tokio's `ctrl_c`.
             ("stop-signal", if is_only_task { quoted("SIGINT") } else { String::new() }),
             ("env", self.environment.clone()),
+            ("damage", list(cluster.damaged_files().iter().filter(|_| !cluster.without.contains(&"damage-file")))),
         ];
         self.table(&format!("node.{}", group.name), &keys);
+        if let Some(spare) = cluster.spare_of(group) {
+            let shared = keys.into_iter().filter(|(key, _)| !["count", "damage"].contains(key));
+            self.table(&format!("node.{spare}"), &Vec::from_iter(shared.chain([("spare", true.to_string())])));
+        }
     }
 
     fn fault_phase(&self) -> Nanos {
@@ -216,8 +222,9 @@ impl<F: Facts> Writer<'_, F> {
     }
 
     fn add_monitor(&mut self) {
-        let Definition { invariants, goals, sometimes, groups, .. } = self.cluster;
-        if invariants.len() + goals.len() + sometimes.len() == 0 {
+        let Definition { invariants, goals, sometimes, groups, guards, .. } = self.cluster;
+        let restricted: Vec<_> = guards.iter().flat_map(|guard| restricted_tables(self.cluster, guard.name)).collect();
+        if invariants.len() + goals.len() + sometimes.len() + restricted.len() == 0 {
             return;
         }
         let names = |properties: &[Property<F>]| list(properties.iter().map(|property| property.name));
@@ -226,6 +233,7 @@ impl<F: Facts> Writer<'_, F> {
             ("invariants", names(invariants)),
             ("eventually", names(goals)),
             ("sometimes", names(sometimes)),
+            ("restricts", list(restricted)),
             // They cost time, and only a definition for both simulators can expect them.
             ("reads", list(groups.iter().all(Group::is_task).then_some("files"))),
         ];
@@ -239,36 +247,13 @@ impl<F: Facts> Writer<'_, F> {
         }
     }
 
-    fn add_operations(&mut self) {
-        let cluster = self.cluster;
-        let timeout = ("timeout", quoted(&patience(cluster).to_string()));
-        for (name, _) in &cluster.operations {
-            let keys = [
-                ("command", quoted(&self.command(&Part::Operation((*name).to_owned())))),
-                ("may-refuse", true.to_string()),
-                ("drawn", (!cluster.without.contains(&"admin")).to_string()),
-                timeout.clone(),
-            ];
-            self.table(&format!("admin.{name}"), &keys);
-        }
-
-        let lose = |node: &str| format!(r#"{{ do = "lose", node = "{node}", may-lose = false }}"#);
-        for group in cluster.groups.iter().filter(|_| !cluster.without.contains(&"lose")) {
-            let (node, most) = (("node", quoted(group.name)), *group.range().end());
-            if cluster.tolerated.contains(&Tolerate::LostMinority) && most > 2 {
-                let keys =
-                    [node.clone(), ("keeps-majority", true.to_string()), ("steps", format!("[{}]", lose("same")))];
-                self.table(&format!("admin.lose-minority-of-{}", group.name), &keys);
-            }
-            if let Some(operation) = cluster.recovery().filter(|_| most > 1) {
-                let command = quoted(&self.command(&Part::Operation(operation.to_owned())));
-                let steps = format!(
-                    r#"[{{ do = "rest", for = "5s" }}, {}, {{ do = "run", command = {command} }}]"#,
-                    lose("others")
-                );
-                let keys = [node, ("machines", 2.to_string()), timeout.clone(), ("steps", steps)];
-                self.table(&format!("admin.lose-majority-of-{}", group.name), &keys);
-            }
+    fn add_settings(&mut self) {
+        let settings = &self.cluster.settings;
+        let variables: Vec<String> = settings.iter().map(|(name, _)| setting_variable(name)).collect();
+        let keys: Vec<_> =
+            variables.iter().zip(settings).map(|(it, (_, values))| (it.as_str(), list(values))).collect();
+        if !keys.is_empty() {
+            self.table("choices", &keys);
         }
     }
 
@@ -298,13 +283,7 @@ impl<F: Facts> Writer<'_, F> {
                 }
             }
         }
-        let bodies = [
-            (LOSE, r#"[{ do = "lose", may-lose = false }]"#),
-            (WIPE, r#"[{ do = "wipe", may-lose = false }, { do = "start" }]"#),
-        ];
-        for (name, steps) in bodies.into_iter().filter(|(name, _)| procedures.contains(name)) {
-            self.table(&format!("admin.{name}"), &[("drawn", false.to_string()), ("steps", steps.to_owned())]);
-        }
+        self.add_procedures_of_steps(&procedures);
         Ok(())
     }
 

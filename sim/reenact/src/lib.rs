@@ -47,7 +47,7 @@ mod simulator;
 
 #[cfg(feature = "test")]
 pub use cluster::{
-    Call, Checked, Event, Me, Script, Tolerate,
+    Allowed, Call, Checked, Event, Me, Script, Tolerate,
     action::{self, Action},
     check,
 };

@@ -273,6 +273,57 @@ fn operations_get_their_arguments_and_the_lost_nodes() {
     }
 }
 
+/// Three nodes that report their setting, and then whether they have joined.
+fn joiners() -> Cluster {
+    let node = |env: env::Env<Fact>, me: cluster::Me| async move {
+        let _listener = env.net.listen(&me.name).await?;
+        env.emit(Fact::Stored { key: me.setting("batch-size") });
+        env.emit(Fact::Started { count: me.joins.into() });
+        std::future::pending::<std::io::Result<()>>().await
+    };
+    let add = |env: env::Env<Fact>, call: cluster::Call| async move {
+        env.emit(Fact::Answered {});
+        if call.lost.is_empty() { Ok(()) } else { Err("a node is lost") }
+    };
+    Cluster::new().nodes("node", 3..=3, node).setting("batch-size", [4, 1]).operation("add", add)
+}
+
+/// Fails if the operator adds a node, or a node joins, other than `allowed`.
+fn only_joins(cluster: Cluster, allowed: &'static str) -> Cluster {
+    cluster.invariant(
+        "joins",
+        || (),
+        move |(), event| match *event.fact? {
+            Fact::Started { count } => check!(count == 0 || event.node == allowed),
+            _ => None,
+        },
+    )
+}
+
+#[test]
+fn random_plans_add_a_spare_and_replace_the_nodes_that_the_test_allows() {
+    let spare = |allowed| only_joins(joiners().spare("node", "add"), allowed);
+    spare("node-spare").test_command("run join-node-spare --seeds 1..2", 0, "2 pass");
+    spare("").test_command("run join-node-spare --seeds 1..2 --fail-fast", 1, "joins/violated");
+
+    let wiping = || only_joins(joiners().tolerates([Tolerate::Replacement("add")]), "node-3");
+    wiping().test_command("run wipe-one-of-node --seeds 1..4 --fail-fast", 1, "joins/violated");
+    let allowing = wiping().allow_loss(|| (), |(), _| Some(vec!["node-3".to_owned()]));
+    allowing.test_command("run wipe-one-of-node --seeds 1..4", 0, "4 pass");
+}
+
+#[test]
+fn plans_draw_the_settings() {
+    for (least, status, text) in [(1, 0, "6 pass"), (2, 1, "size/violated")] {
+        let size = move |(): &mut (), event: Event<'_, Fact>| {
+            let Fact::Stored { key } = *event.fact? else { return None };
+            check!(key >= least)
+        };
+        let cluster = joiners().invariant("size", || (), size).scenario("s", |plan| _ = plan.pause("node-1", SECOND));
+        cluster.test_command("run s --seeds 1..6 --fail-fast", status, text);
+    }
+}
+
 #[test]
 fn a_scenario_for_madsim_cannot_pass_here() {
     let filter = |plan: &mut Script| _ = plan.hold("vote", "node-1", SECOND);

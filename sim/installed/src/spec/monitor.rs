@@ -14,6 +14,8 @@ pub const PROGRESS_CHECK: &str = "recovers";
 pub struct Monitor {
     pub command: String,
     pub properties: Vec<(String, PropertyKind)>,
+    /// The admin tables whose machines the program chooses.
+    pub restricts: Vec<String>,
     pub reads_log: bool,
     pub reads_files: bool,
 }
@@ -51,7 +53,11 @@ impl Monitor {
                 properties.push((name, kind));
             }
         }
-        if properties.is_empty() {
+        let tables = file.spot("admin").map(|admin| admin.fields("the table `admin`")).transpose()?;
+        let tables: Vec<&str> = tables.iter().flat_map(Fields::spots).map(|(_, table)| table.key).collect();
+        let restricts =
+            read_list(fields.spot("restricts"), |item| item.word("admin table", &tables).map(String::from))?;
+        if properties.is_empty() && restricts.is_empty() {
             return Err(spot.wrong_value("the monitor has nothing to check; name its `invariants`"));
         }
         let reads =
@@ -59,6 +65,7 @@ impl Monitor {
         Ok(Some(Self {
             command: fields.required("command", Some("command = \"python3 monitor.py\""))?,
             properties,
+            restricts,
             reads_log: reads.iter().any(|kind| kind == "log"),
             reads_files: reads.iter().any(|kind| kind == "files"),
         }))

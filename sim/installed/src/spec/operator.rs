@@ -126,6 +126,8 @@ pub struct Admin {
     pub atomic: Option<bool>,
     /// Whether a failure of the command only means that the system refused it.
     pub may_refuse: bool,
+    /// Whether no machine may be rolled back once the table has begun.
+    pub ends_rollback: bool,
     /// Whether the table needs a majority of its target's kind besides the target.
     pub keeps_majority: bool,
 }
@@ -476,6 +478,7 @@ fn read_admin(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Res
         is_exclusive: fields.optional("exclusive")?.unwrap_or(false),
         atomic: fields.optional("atomic")?,
         may_refuse: fields.optional("may-refuse")?.unwrap_or(false),
+        ends_rollback: fields.optional("ends-rollback")?.unwrap_or(false),
         keeps_majority: fields.optional("keeps-majority")?.unwrap_or(false),
     })
 }

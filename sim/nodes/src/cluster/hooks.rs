@@ -10,7 +10,7 @@ use std::{
 };
 
 use cluster::{Definition, Stop, definition::Body};
-use env::{BoxFuture, Env, event::Facts};
+use env::{BoxFuture, event::Facts};
 use futures::future::{Either, select};
 use harness::{
     Outcome, Plan, RunOptions,
@@ -18,10 +18,10 @@ use harness::{
     system::Setup as _,
     verdict::{Class, Verdict},
 };
-use tokio::sync::{Notify, oneshot};
 
 use super::{
-    Call, Me, assertions, obligations,
+    Me, assertions, obligations,
+    operator::Operator,
     registers::{Client, Workload},
     steady::{self, Samples},
     system::{Declared, installed},
@@ -50,8 +50,17 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     let mut outcome = crate::run::run(plan, options, &config, move |run: Run<Declared<F>>| {
         shared.get_or_init(|| (run.recorder.clone(), obligations::watch_messages(&run)));
         assertions::watch(&run);
-        let (runner, (workload, operator, samples)) = (Runner::with_times(&run, times), Default::default());
-        runner::phases(Arc::new(Running { cluster, runner, workload, operator, samples, has_all_checks }))
+        let (runner, (workload, samples, keeps_majority)) = (Runner::with_times(&run, times), Default::default());
+        let operator = Operator::new(runner.clone());
+        runner::phases(Arc::new(Running {
+            cluster,
+            runner,
+            workload,
+            operator,
+            samples,
+            keeps_majority,
+            has_all_checks,
+        }))
     });
     // A run without steps was stopped, and may still hold the recorder's lock.
     if let Some((recorder, messages)) = watchers.get().filter(|_| outcome.stats.steps > 0) {
@@ -106,10 +115,23 @@ pub(super) struct Running<F: Facts> {
     pub(super) cluster: &'static Definition<F>,
     pub(super) runner: Arc<Runner<Declared<F>>>,
     pub(super) workload: Arc<Workload>,
-    /// The operator's environment, and the signal that it is set.
-    operator: Arc<(OnceLock<Env<F>>, Notify)>,
+    pub(super) operator: Arc<Operator<F>>,
+    /// Whether the run skips the loss of a majority. It decides that once, at the first of those steps.
+    pub(super) keeps_majority: OnceLock<bool>,
     pub(super) samples: Samples,
     pub(super) has_all_checks: bool,
+}
+
+impl<F: Facts> Running<F> {
+    pub(super) fn role_holder(&self, role: &str) -> Option<String> {
+        let position = self.cluster.roles.iter().position(|(name, _)| *name == role)?;
+        self.runner.run.recorder.with_state(|state| state.roles[position].clone())
+    }
+
+    fn newest_release(&self) -> &'static str {
+        let is_running = |release: &&&str| self.peers().iter().any(|it| self.runner.machine(it).release() == **release);
+        self.cluster.releases.iter().rfind(is_running).copied().unwrap_or_default()
+    }
 }
 
 impl<F: Facts> Hooks<Declared<F>> for Running<F> {
@@ -119,11 +141,14 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
 
     fn start(&self, name: &str, release: Option<&str>) {
         let (setup, machine) = (&self.runner.run.plan.setup, self.runner.machine(name).clone());
-        if let Some(release) = release {
+        // A rolling upgrade may have begun before the operation that forbids it.
+        if let Some(release) = release.filter(|release| !self.is_forbidden_rollback(name, release)) {
             machine.set_release(release);
+        } else if self.operator.is_unused_spare(name) {
+            machine.set_release(self.newest_release());
         }
         let clients = self.cluster.clients.iter().map(|group| (group, group.names(*group.range().end())));
-        let mut groups = self.cluster.groups.iter().zip(setup.groups()).chain(clients);
+        let mut groups = self.cluster.groups.iter().zip(setup.peers()).chain(clients);
         let Some((group, peers)) = groups.find(|(_, peers)| peers.iter().any(|peer| peer == name)) else {
             let (runner, workload) = (self.runner.clone(), self.workload.clone());
             return self
@@ -133,12 +158,17 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
 
         let Body::Task(main) = &group.body else { unreachable!("the command line refuses other groups") };
         let (nodes, has_traced_facts) = (setup.node_names(), self.cluster.has_traced_facts);
+        let mut founders = peers.clone();
+        founders.retain(|peer| self.cluster.spare_operation(peer).is_none());
+        let (joins, settings) = (self.operator.on_start(name), setup.named_settings());
         self.runner.start_from(group.place, name, move |handle, env| {
             if has_traced_facts {
                 traced::watch(&handle, &env);
             }
             let stop = Arc::new(StopRequest { handle: handle.clone(), is_handled: AtomicBool::new(false) });
-            let me = Me::new(handle.name().to_string(), peers.clone(), nodes.clone(), machine.release(), stop.clone());
+            let mut me =
+                Me::new(handle.name().to_string(), peers.clone(), nodes.clone(), machine.release(), stop.clone());
+            (me.founders, me.joins, me.settings) = (founders.clone(), joins, settings.clone());
             until_stopped(handle, main(env, me), move || stop.is_handled.load(Relaxed))
         });
     }
@@ -153,6 +183,7 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
             Action::Failpoint { action, .. } => action.as_str() == "off",
             _ => !action.is_fault(),
         };
+        self.require_allowed(action, steps)?;
         if !ends_fault {
             self.limit_outages(action, steps)?;
             self.runner.run.recorder.with_state(|state| state.on_fault());
@@ -166,38 +197,22 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
 
     fn own_step(&self, action: &Action, steps: &Steps<Declared<F>>) -> Lasting {
         let Action::Admin { operation, node, argument } = action else { unreachable!("all other steps are general") };
-        let operations = &self.cluster.operations;
-        let (kind, operate) = operations.iter().find(|it| it.0 == operation.as_str()).expect("the parser knows it");
-        let nodes = self.runner.run.plan.setup.node_names();
-        let lost = nodes.iter().filter(|node| self.runner.machine(node).is_lost()).cloned().collect();
-        let call = Call::new(node.to_string(), *argument, nodes, lost);
-
-        let env = self.operator.0.get().expect("the operator has booted").clone();
-        let (sender, result) = oneshot::channel();
-        env.clone().spawn("admin", async move {
-            let _ = sender.send(operate(env.clone(), call).await);
-        });
-        let (recorder, position, patience) =
-            (self.runner.run.recorder.clone(), steps.acting(), self.runner.times.patience);
-        let limit = Box::pin(self.runner.run.sim.sleep(patience.duration()));
-        recorder.asked(kind);
+        let result = self.operator.call(operation.as_str(), node.as_str(), *argument);
+        let (recorder, position) = (self.runner.run.recorder.clone(), steps.acting());
         steps.spawn_before_followers(async move {
-            match select(result, limit).await {
-                Either::Left((Ok(Ok(())), _)) => recorder.succeeded(kind),
-                Either::Left((Ok(Err(why)), _)) => recorder.step_did_nothing(position, why),
-                _ => {
-                    let why = format!("the operation `{kind}` got no answer within {patience}");
-                    recorder.notice(&why);
-                    recorder.step_did_nothing(position, why);
-                }
+            if let Err(why) = result.await {
+                recorder.step_did_nothing(position, why);
             }
         });
         (Vec::new(), None)
     }
 
     fn role(&self, role: &str) -> Option<String> {
-        let position = self.cluster.roles.iter().position(|(name, _)| *name == role)?;
-        self.runner.run.recorder.with_state(|state| state.roles[position].clone())
+        self.role_holder(role).or_else(|| self.allowed_target(role))
+    }
+
+    fn upgraded(&self) -> Vec<String> {
+        self.peers().into_iter().filter(|name| !self.operator.is_unused_spare(name)).collect()
     }
 
     fn suspended_clients(&self) -> Vec<String> {
@@ -212,16 +227,16 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
     fn boot(&self) -> BoxFuture<'_, Result<Duration, Failure>> {
         Box::pin(async {
             if !self.cluster.operations.is_empty() {
-                let operator = self.operator.clone();
-                self.runner.start(OPERATOR, move |_, env| {
-                    operator.0.get_or_init(|| env);
-                    operator.1.notify_one();
-                    std::future::pending::<()>()
-                });
-                self.operator.1.notified().await;
+                self.operator.boot().await;
             }
             let plan = &self.runner.run.plan;
-            plan.setup.endpoints().iter().for_each(|name| self.start(name, Some(&plan.setup.release)));
+            for name in plan.setup.endpoints() {
+                if self.operator.is_unused_spare(&name) {
+                    self.runner.machine(&name).set_lost(true);
+                } else {
+                    self.start(&name, Some(&plan.setup.release));
+                }
+            }
             self.sample_activity();
             Ok(knobs::get(plan, knobs::RUN_FOR).duration())
         })

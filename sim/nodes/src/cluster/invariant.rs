@@ -18,38 +18,54 @@ use super::system::{Declared, installed};
 use crate::panics;
 
 /// The closure of a property in one run.
-pub(super) struct Running<F> {
-    closure: Closure<F>,
+pub(super) struct Running<F, R = Checked> {
+    closure: Closure<F, R>,
     /// The names of all processes, by number.
     names: Vec<&'static str>,
     /// The nodes have the numbers below this.
     node_count: usize,
     nodes: Vec<&'static str>,
+    /// The spare nodes that have not started.
+    spares: Vec<&'static str>,
 }
 
 impl<F: Facts> Running<F> {
-    pub(super) fn new(property: &Property<F>, header: &Header) -> Self {
-        let installed = installed::<F>();
-        let names: Vec<_> = header.nodes.iter().map(|name| installed.static_name(name)).collect();
-        let nodes: Vec<_> = names.iter().copied().filter(|name| installed.is_node(name)).collect();
-        Self { closure: (property.create)(), names, node_count: nodes.len(), nodes }
-    }
-
     /// A failed assertion in the closure is a violation, and not a panic of the process that reported the event.
     pub(super) fn on(&mut self, event: &harness::Event<Declared<F>>) -> Checked {
-        let node = *self.names.get(usize::from(event.node))?;
+        self.try_on(event).unwrap_or_else(|panic| Some(Err(panic)))
+    }
+}
+
+impl<F: Facts, T> Running<F, Option<T>> {
+    pub(super) fn new(property: &Property<F, Option<T>>, header: &Header) -> Self {
+        let installed = installed::<F>();
+        let names: Vec<_> = header.nodes.iter().map(|name| installed.static_name(name)).collect();
+        let mut nodes: Vec<_> = names.iter().copied().filter(|name| installed.is_node(name)).collect();
+        let node_count = nodes.len();
+        let spares = nodes.extract_if(.., |name| installed.cluster.spare_operation(name).is_some()).collect();
+        Self { closure: (property.create)(), names, node_count, nodes, spares }
+    }
+
+    /// The error describes a panic of the closure.
+    pub(super) fn try_on(&mut self, event: &harness::Event<Declared<F>>) -> Result<Option<T>, String> {
+        let Some(&node) = self.names.get(usize::from(event.node)) else { return Ok(None) };
         let (fact, simulator) = match &event.body {
             Body::Node(fact) => (Some(fact), None),
             Body::Simulator(simulator) => (None, Some(simulator)),
-            Body::Client(_) => return None,
+            Body::Client(_) => return Ok(None),
         };
-        if matches!(simulator, Some(SimulatorEvent::FaultInjected { kind }) if kind.as_str() == "lose") {
-            self.nodes.retain(|other| *other != node);
+        match simulator {
+            Some(SimulatorEvent::FaultInjected { kind }) if kind.as_str() == "lose" => {
+                self.nodes.retain(|other| *other != node);
+            }
+            Some(SimulatorEvent::ProcessStarted { .. }) => {
+                self.nodes.extend(self.spares.extract_if(.., |spare| *spare == node));
+            }
+            _ => {}
         }
         let (incarnation, time) = (event.incarnation, Duration::from_nanos(event.time_ns));
         let event = Event::new((node, incarnation, time), (fact, simulator), &self.nodes);
-        panics::catch(|| (self.closure)(event))
-            .unwrap_or_else(|panic| Some(Err(format!("panicked at {}: {}", panic.location, panic.message))))
+        panics::catch(|| (self.closure)(event)).map_err(|it| format!("panicked at {}: {}", it.location, it.message))
     }
 }
 

@@ -12,10 +12,12 @@ use std::{
     },
 };
 
+use cluster::{Tolerate, definition::LOSS};
 use env::event::Facts;
 use harness::{
     Outcome, Plan, RunOptions,
     any::{Aim, AnyPlan, Backend},
+    event::path_matches,
     evidence::{Ending, Evidence, Row, Term},
     limits::Limit,
     obligations::{CAMPAIGN_RUNS, DEFAULT_RUNS},
@@ -52,11 +54,13 @@ pub(super) enum Subject {
     Role,
     Load,
     Fact,
+    Loss,
+    Damage,
 }
 
 impl Subject {
     /// The kind of each subject's terms, the words before its name, and the reason why it is unmet.
-    const TABLE: [(&str, &str, &str); 10] = [
+    const TABLE: [(&str, &str, &str); 12] = [
         ("invariant", "the invariant", "it returned `None` for every event"),
         ("eventually", "the property", "it returned `None` for every event after the faults"),
         ("sometimes", "the state", "no run reached it"),
@@ -67,6 +71,8 @@ impl Subject {
         ("role", "the role", "no node reported its fact"),
         ("load", "a fault under load in the scenario", "no write was acknowledged before it; wait `on` a fact instead"),
         ("fact", "the fact", "no process reported it"),
+        ("loss", "the step", "it never took effect; see whether `allow_loss` or `at_most_out` forbids it"),
+        ("damage", "damage to the files", "no file with durable bytes matched, or `allow_loss` forbids it"),
     ];
 
     /// Returns the rows of one obligation. It must be met once `runs_granted` runs like this one have missed it.
@@ -155,6 +161,19 @@ pub(super) fn add_evidence<F: Facts>(
     for (name, _) in &cluster.operations {
         let has_succeeded = stats.coverage.operations_by_kind.get(*name).is_some_and(|it| it.succeeded > 0);
         rows.extend(Subject::Operation.rows(name, has_succeeded, late.filter(|_| !cluster.without.contains(&"admin"))));
+    }
+    let is_drawn = |kind| !cluster.without.contains(&kind);
+    let has_guard = cluster.guards.iter().any(|guard| guard.name == LOSS);
+    for (kind, is_declared) in
+        [("wipe", cluster.has_wipes()), ("lose", has_guard && cluster.tolerated.contains(&Tolerate::LostMinority))]
+    {
+        if is_declared && is_drawn(kind) {
+            rows.extend(Subject::Loss.rows(kind, state.losses.contains(kind), late));
+        }
+    }
+    for pattern in cluster.damaged_files().into_iter().filter(|_| is_drawn("damage-file")) {
+        let is_met = state.damaged_files.iter().any(|path| path_matches(pattern, path));
+        rows.extend(Subject::Damage.rows(pattern, is_met, late));
     }
     for name in vocabulary::sites::<Declared<F>>().map(|site| site.name()) {
         rows.extend(Subject::Failpoint.rows(name, stats.coverage.points_reached.contains_key(name), late));

@@ -1,6 +1,8 @@
 //! The state that a run derives from its events: roles, starts, and the properties that need not always hold.
 
-use cluster::property::Property;
+use std::collections::BTreeSet;
+
+use cluster::{Allowed, property::Property};
 use env::event::Facts;
 use harness::{
     Body, Event,
@@ -23,6 +25,12 @@ pub(super) struct Observed<F> {
     pub(super) starts: Vec<Start>,
     pub(super) goals: Vec<Goal<F>>,
     pub(super) sometimes: Vec<Goal<F>>,
+    pub(super) guards: Vec<Guard<F>>,
+    /// The kinds of steps that have taken a node's disk.
+    pub(super) losses: BTreeSet<String>,
+    pub(super) damaged_files: BTreeSet<String>,
+    /// The time at which a fault last began or ended, or a process started.
+    pub(super) disturbed_ns: u64,
     pub(super) past: Past,
     /// The past at the first fault, and at the latest one.
     pub(super) before_faults: Option<[Past; 2]>,
@@ -43,12 +51,23 @@ pub(super) struct Past {
 #[derive(Clone, Default)]
 pub(super) struct Start {
     pub(super) time_ns: u64,
+    /// The position of its release.
+    pub(super) release: Option<usize>,
     pub(super) has_reported: bool,
     /// The fact of `Cluster::ready` that this incarnation still has to report.
     pub(super) missing_fact: Option<&'static str>,
     pub(super) ready_fact: Option<&'static str>,
     /// The shortest time that an incarnation took to report anything.
     pub(super) first_fact_after_ns: Option<u64>,
+}
+
+/// A closure of `Cluster::allow`.
+pub(super) struct Guard<F> {
+    running: Running<F, Allowed>,
+    /// Its latest result.
+    pub(super) nodes: Vec<String>,
+    /// Its first panic or invalid result.
+    pub(super) mistake: Option<String>,
 }
 
 /// A property that has to come true.
@@ -76,13 +95,18 @@ impl<F: Facts> State<Declared<F>> for Observed<F> {
             has_held: false,
         };
         let start = |name: &String| {
-            let group = cluster.groups.iter().find(|group| group.names(*group.range().end()).contains(name));
+            let group = cluster.group_of(name);
             let ready = cluster.ready.iter().find(|(name, _)| group.is_some_and(|group| group.name == *name));
             let ready_fact = ready.map(|(_, fact)| *fact);
             Start { ready_fact, missing_fact: ready_fact, ..Start::default() }
         };
         let start = |name| if cluster.ready.is_empty() { Start::default() } else { start(name) };
+        let guard = |guard| Guard { running: Running::new(guard, header), nodes: Vec::new(), mistake: None };
         Self {
+            guards: cluster.guards.iter().map(guard).collect(),
+            losses: BTreeSet::new(),
+            damaged_files: BTreeSet::new(),
+            disturbed_ns: 0,
             roles: vec![None; cluster.roles.len()],
             names: header.nodes.clone(),
             starts: header.nodes.iter().map(start).collect(),
@@ -104,22 +128,54 @@ impl<F: Facts> State<Declared<F>> for Observed<F> {
                 self.first_success_ns.get_or_insert(event.time_ns);
                 self.past.has_write |= is_write;
             }
-            Body::Simulator(SimulatorEvent::ProcessStarted { .. }) => {
+            Body::Simulator(SimulatorEvent::ProcessStarted { release }) => {
+                let release = installed::<F>().cluster.release_position(release.as_str());
+                self.disturbed_ns = event.time_ns;
                 let start = &mut self.starts[usize::from(event.node)];
-                *start =
-                    Start { time_ns: event.time_ns, has_reported: false, missing_fact: start.ready_fact, ..*start };
+                *start = Start {
+                    time_ns: event.time_ns,
+                    release,
+                    has_reported: false,
+                    missing_fact: start.ready_fact,
+                    ..*start
+                };
             }
             Body::Simulator(SimulatorEvent::Healed {}) => {
                 self.healed_ns = event.time_ns;
                 self.goals.iter_mut().for_each(|goal| (goal.latest, goal.before_healing_ns) = (None, goal.latest_ns));
             }
+            Body::Simulator(SimulatorEvent::FaultInjected { kind }) => {
+                self.disturbed_ns = event.time_ns;
+                if ["lose", "wipe"].contains(&kind.as_str()) {
+                    self.losses.insert(kind.as_str().to_owned());
+                }
+            }
+            Body::Simulator(SimulatorEvent::DiskFault { kind, path }) if kind.as_str() == "rot" => {
+                self.damaged_files.insert(path.as_str().to_owned());
+            }
             Body::Client(_) | Body::Simulator(_) => {}
         }
+        self.guards.iter_mut().for_each(|guard| guard.on(event));
         for goal in self.goals.iter_mut().chain(self.sometimes.iter_mut().filter(|goal| !goal.has_held)) {
             if let Some(result) = goal.running.on(event) {
                 goal.has_held |= result.is_ok();
                 (goal.latest, goal.latest_ns) = (Some(result), event.time_ns);
             }
+        }
+    }
+}
+
+impl<F: Facts> Guard<F> {
+    fn on(&mut self, event: &Event<Declared<F>>) {
+        match self.running.try_on(event) {
+            Ok(None) => {}
+            Ok(Some(nodes)) => {
+                if let Some(name) = nodes.iter().find(|name| !installed::<F>().is_node(name)) {
+                    self.mistake.get_or_insert(format!("returned `{name}`, which is no node"));
+                }
+                self.nodes = nodes;
+            }
+            Err(panic) => _ = self.mistake.get_or_insert(panic),
         }
     }
 }

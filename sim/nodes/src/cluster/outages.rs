@@ -48,9 +48,10 @@ impl<F: Facts> Running<F> {
         let nodes = plan.setup.node_names();
         let new = victims(action, &nodes);
         let faulted: BTreeSet<_> = steps.lasting_actions().iter().flat_map(|it| victims(it, &nodes)).collect();
-        for (group, names) in self.cluster.groups.iter().zip(plan.setup.groups()) {
+        for (group, mut names) in self.cluster.groups.iter().zip(plan.setup.peers()) {
+            names.retain(|name| !self.operator.is_unused_spare(name));
             // A forced recovery removes the lost nodes from their group.
-            let is_recovered = self.cluster.recovery().is_some() && loss(plan, &names) == Loss::Majority;
+            let is_recovered = loses_majority(plan, &names[0]);
             if names.iter().all(|name| !new.contains(name)) || (is_recovered && matches!(action, Action::Lose { .. })) {
                 continue;
             }
@@ -85,6 +86,7 @@ fn victims(action: &Action, nodes: &[String]) -> Vec<String> {
         | Action::Pause { node, .. }
         | Action::Isolate { node, .. }
         | Action::HangDisk { node, .. }
+        | Action::DamageFile { node, .. }
         | Action::DiskFault { node, .. }
         | Action::Failpoint { node, .. } => vec![node.to_string()],
         Action::Restore {} => nodes.to_vec(),
@@ -114,6 +116,12 @@ enum Loss {
     Minority,
     Majority,
     All,
+}
+
+/// Whether the plan loses the majority of this node's group, and the cluster can recover from that.
+pub(super) fn loses_majority<F: Facts>(plan: &Plan<Declared<F>>, node: &str) -> bool {
+    let is_lost = |group: &Vec<String>| group.iter().any(|name| name == node) && loss(plan, group) == Loss::Majority;
+    installed::<F>().cluster.recovery().is_some() && plan.setup.groups().iter().any(is_lost)
 }
 
 /// A role may stand for a node of any group.
@@ -151,7 +159,7 @@ fn keeps_recovery<F: Facts>(original: &Plan<Declared<F>>, smaller: &Plan<Declare
         .is_none_or(|before| after.is_some_and(|it| it.steps == before.steps && it.other_faults <= before.other_faults))
 }
 
-/// The steps from the clients' pause before a loss to the operation that recovers from it.
+/// The steps from the end of the faults, or else the clients' pause before a loss, to the operation that recovers from it.
 struct Recovery<'a> {
     /// Each comes with its delay after the step before.
     steps: Vec<(Option<Nanos>, &'a Action)>,
@@ -163,7 +171,9 @@ impl<'a> Recovery<'a> {
     fn find(steps: &'a [Step<Action>], recovery: &str) -> Option<Self> {
         let first_loss = steps.iter().position(|step| matches!(step.action, Action::Lose { .. }))?;
         let is_pause = |step: &Step<Action>| matches!(step.action, Action::PauseClients { .. });
-        let first = steps[..first_loss].iter().rposition(is_pause).unwrap_or(first_loss);
+        let is_heal = |step: &Step<Action>| step.action == Action::Heal {};
+        let before = || steps[..first_loss].iter();
+        let first = before().rposition(is_heal).or(before().rposition(is_pause)).unwrap_or(first_loss);
         let is_recovery = |step: &Step<Action>| matches!(&step.action, Action::Admin { operation, .. } if operation.as_str() == recovery);
         let last = first_loss + steps[first_loss..].iter().position(is_recovery)?;
 

@@ -1,6 +1,6 @@
 //! Generates the plans of a declared cluster: random ones, named scenarios, and the recording run.
 
-use cluster::ROLLBACK;
+use cluster::{ROLLBACK, definition::TARGET_SUFFIX};
 use env::event::Facts;
 use harness::{
     GenerateOptions, Plan, Seed, Stream,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::runner::{
     knobs,
-    random::{self, Menu, log_uniform, one_of},
+    random::{self, Changes, Menu, OperationTargets, log_uniform, one_of},
 };
 
 pub(super) fn recording<F: Facts>() -> Plan<Declared<F>> {
@@ -54,6 +54,7 @@ pub(super) fn random<F: Facts>(
         (releases[old], releases[old + 1])
     });
     shape.release = upgrade.map(|(old, _)| old).or(stream.pick(releases).copied()).unwrap_or_default().to_owned();
+    shape.draw_settings(seed);
 
     let mut menu = menu(&shape, upgrade);
     recording.inspect(|recording| menu.add_recording::<Declared<F>>(recording, &Shape::smallest()));
@@ -82,6 +83,7 @@ pub(super) fn named<F: Facts>(
     let (name, write) = &cluster.scenarios[position];
     let root = Seed::new(seed).split("scenario").split(*name);
     let mut plan = Plan::<Declared<F>>::new(name, seed, Shape::recorded(recording));
+    plan.setup.draw_settings(seed);
     let (pace, patience) = (plan.setup.pace, plan.setup.times().patience);
     plan.defects.clone_from(&options.defects);
 
@@ -120,13 +122,25 @@ fn menu<F: Facts>(shape: &Shape<F>, upgrade: Option<(&'static str, &'static str)
     menu.limits_outages = cluster.out_max.is_some();
     menu.roles = cluster.roles.iter().map(|(name, _)| *name).collect();
     menu.messages.clone_from(&cluster.messages);
-    menu.operations = cluster.operations.iter().map(|(name, _)| *name).collect();
+    let spares = menu.nodes.extract_if(.., |name| cluster.spare_operation(name).is_some()).collect();
+    for (name, _) in cluster.operations.iter().filter(|(name, _)| !cluster.reserved_operations().contains(name)) {
+        let group = cluster.groups.iter().position(|group| Some(group.name) == cluster.target(name));
+        let targets = match (group, cluster.target(name)) {
+            _ if cluster.guards.iter().any(|guard| guard.name == *name) => {
+                OperationTargets::Role(format!("{name}{TARGET_SUFFIX}"))
+            }
+            (Some(position), _) => OperationTargets::Nodes(shape.groups().swap_remove(position)),
+            (None, Some(role)) => OperationTargets::Role(role.to_owned()),
+            (None, None) => OperationTargets::Any,
+        };
+        menu.operations.push((name, targets));
+    }
     menu.upgrade = upgrade;
     menu.has_rollbacks = !cluster.without.contains(&ROLLBACK);
     menu.has_disk_errors = cluster.tolerated.contains(&Tolerate::DiskErrors);
-    if cluster.tolerated.contains(&Tolerate::LostMinority) {
-        menu.losing_groups = shape.groups();
-    }
+    let losing_groups = if cluster.tolerated.contains(&Tolerate::LostMinority) { shape.groups() } else { Vec::new() };
+    menu.changes =
+        Changes { losing_groups, has_wipes: cluster.has_wipes(), damaged_files: cluster.damaged_files(), spares };
     let groups: Vec<_> = shape.groups().into_iter().filter(|group| group.len() > 1).collect();
     menu.recovery = cluster.recovery().filter(|_| !groups.is_empty()).map(|operation| (operation, groups));
     menu

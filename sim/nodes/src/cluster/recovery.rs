@@ -4,7 +4,7 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use env::event::Facts;
-use harness::{check::Violation, plan::Nanos, run::Failure};
+use harness::{check::Violation, plan::Nanos, run::Failure, verdict::Class};
 
 use super::{hooks::Running, observed::Goal};
 use crate::runner::{knobs, progress};
@@ -25,10 +25,30 @@ impl<F: Facts> Running<F> {
             }
             None => progress::converge(&self.runner, self.has_all_checks).await?,
         }
+        self.await_joins().await;
         self.await_ready_facts().await;
         self.await_listeners().await;
         self.await_steady_activity().await;
-        self.await_goals().await
+        self.await_goals().await?;
+        self.require_valid_guards()
+    }
+
+    fn require_valid_guards(&self) -> Result<(), Failure> {
+        let mistake = self.runner.run.recorder.with_state(|state| {
+            let mut guards = self.cluster.guards.iter().zip(&state.guards);
+            guards.find_map(|(declared, it)| {
+                Some(format!("the closure that allows `{}` {}", declared.name, it.mistake.as_ref()?))
+            })
+        });
+        mistake.map_or(Ok(()), |detail| Err(Failure { class: Class::Inconclusive, check: "allow", detail }))
+    }
+
+    async fn await_joins(&self) {
+        let limit = self.runner.times.patience;
+        self.recovers_within(limit, || self.operator.unfinished_join().is_none()).await;
+        if let Some(join) = self.operator.unfinished_join() {
+            self.fail(progress::CHECK, "never-joins", format!("within {limit} after all faults ended, {join}"));
+        }
     }
 
     fn recovery_limit(&self) -> Nanos {

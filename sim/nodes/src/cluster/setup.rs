@@ -1,19 +1,20 @@
-//! The sections of a plan that describe its cluster: `nodes`, `release`, and what the recording run has shown.
+//! The sections of a plan that describe its cluster: `nodes`, `release`, `settings`, and what the recording run has shown.
 
 use std::marker::PhantomData;
 
 use env::event::Facts;
 use harness::{
+    Seed,
     aiming::Recording,
     plan::{
         Field as _, Fields, Nanos, PlanError,
-        field::{quote, write_list},
+        field::{quote, quoted, write_list},
     },
     system::Setup,
 };
 
 use super::system::installed;
-use crate::runner::Times;
+use crate::runner::{Times, random::one_of};
 
 /// The size and the first release of a plan's cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub(super) struct Shape<F> {
     pub(super) counts: Vec<u64>,
     /// Empty if the cluster has no releases.
     pub(super) release: String,
+    /// The value of each setting.
+    pub(super) settings: Vec<String>,
     /// The factor for the times that the runner waits.
     pub(super) pace: u64,
     /// The properties and the clients that must not fall silent after the faults.
@@ -37,7 +40,16 @@ impl<F: Facts> Shape<F> {
         let cluster = &installed::<F>().cluster;
         let counts = cluster.groups.iter().map(|group| *group.range().start()).collect();
         let release = cluster.releases.first().copied().unwrap_or_default().to_owned();
-        Self { counts, release, pace: 1, must_report: Vec::new(), must_listen: Vec::new(), facts: PhantomData }
+        let settings = cluster.settings.iter().map(|(_, values)| values[0].clone()).collect();
+        Self {
+            counts,
+            release,
+            settings,
+            pace: 1,
+            must_report: Vec::new(),
+            must_listen: Vec::new(),
+            facts: PhantomData,
+        }
     }
 
     /// Returns the smallest cluster, with the behaviour that it has shown without faults.
@@ -55,23 +67,49 @@ impl<F: Facts> Shape<F> {
         Times::new(self.pace, installed::<F>().cluster.recovery_limit())
     }
 
-    /// Returns the names of the nodes in each group.
+    pub(super) fn draw_settings(&mut self, seed: u64) {
+        for ((name, values), value) in installed::<F>().cluster.settings.iter().zip(&mut self.settings) {
+            *value = one_of(&mut Seed::new(seed).split("setting").split(*name).stream(), values);
+        }
+    }
+
+    pub(super) fn named_settings(&self) -> Vec<(&'static str, String)> {
+        installed::<F>().cluster.settings.iter().map(|(name, _)| *name).zip(self.settings.clone()).collect()
+    }
+
+    /// Returns the names of the nodes that found each group.
     pub(super) fn groups(&self) -> Vec<Vec<String>> {
         installed::<F>().cluster.groups.iter().zip(&self.counts).map(|(group, count)| group.names(*count)).collect()
     }
 
+    /// Returns the names of the nodes in each group, with its spare.
+    pub(super) fn peers(&self) -> Vec<Vec<String>> {
+        let cluster = &installed::<F>().cluster;
+        cluster.groups.iter().zip(&self.counts).map(|(group, count)| cluster.peers(group, *count)).collect()
+    }
+
     pub(super) fn node_names(&self) -> Vec<String> {
-        self.groups().concat()
+        self.peers().concat()
     }
 }
 
 impl<F: Facts> Setup for Shape<F> {
-    const KEYS: &'static [&'static str] = &["nodes", "release", "pace", "must-report", "must-listen"];
+    const KEYS: &'static [&'static str] = &["nodes", "release", "settings", "pace", "must-report", "must-listen"];
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let (groups, mut shape) = (&installed::<F>().cluster.groups, Self::smallest());
         if let Some(release) = plan.spot("release") {
             release.listed("release")?.clone_into(&mut shape.release);
+        }
+        if let Some(spot) = plan.spot("settings") {
+            let names: Vec<_> = installed::<F>().cluster.settings.iter().map(|(name, _)| *name).collect();
+            let settings = spot.fields("the settings")?;
+            settings.only(&names)?;
+            for (name, value) in names.iter().zip(&mut shape.settings) {
+                let Some(spot) = settings.spot(name) else { continue };
+                // People write a number or a boolean without quotes.
+                *value = spot.text("").map_or(&spot.context.text[spot.value.span()], |text| text).to_owned();
+            }
         }
         if let Some(spot) = plan.spot("pace") {
             shape.pace = u64::read(&spot)?;
@@ -108,6 +146,10 @@ impl<F: Facts> Setup for Shape<F> {
                 *out += &format!("{{ {} }}", counts.join(", "));
             }
             "release" if !self.release.is_empty() => quote(&self.release, out),
+            "settings" if !self.settings.is_empty() => {
+                let entry = |(name, value): (_, String)| format!("{name} = {}", quoted(&value));
+                *out += &format!("{{ {} }}", Vec::from_iter(self.named_settings().into_iter().map(entry)).join(", "));
+            }
             "pace" if self.pace > 1 => *out += &self.pace.to_string(),
             "must-report" if !self.must_report.is_empty() => {
                 write_list(&self.must_report, out, |it, out| quote(it, out))
@@ -134,6 +176,13 @@ impl<F: Facts> Setup for Shape<F> {
                 let mut shape = self.clone();
                 shape.counts[position] = count;
                 simpler.push((format!("{count} of `{}`", group.name), shape));
+            }
+        }
+        for (position, (name, values)) in installed::<F>().cluster.settings.iter().enumerate() {
+            if self.settings[position] != values[0] {
+                let mut shape = self.clone();
+                shape.settings[position].clone_from(&values[0]);
+                simpler.push((format!("the first value of `{name}`"), shape));
             }
         }
         simpler

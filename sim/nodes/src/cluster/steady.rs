@@ -78,7 +78,7 @@ impl<F: Facts> Running<F> {
     /// Checks that the running nodes of the groups in `must-listen` listen.
     pub(super) async fn await_listeners(&self) {
         let setup = &self.runner.run.plan.setup;
-        let groups = self.cluster.groups.iter().zip(setup.groups());
+        let groups = self.cluster.groups.iter().zip(setup.peers());
         let required = groups.filter(|(group, _)| setup.must_listen.iter().any(|name| name == group.name));
         let nodes: Vec<String> = required.flat_map(|(_, names)| names).collect();
         let is_stuck = |name: &&String| self.runner.machine(name).process.is_running() && !self.is_listening(name);
@@ -101,7 +101,7 @@ impl<F: Facts> Running<F> {
             }
         }
         // A client may use only one node.
-        let has_lost_node = setup.node_names().iter().any(|name| runner.machine(name).is_lost());
+        let has_lost_node = !self.operator.lost_nodes().is_empty();
         for (number, name) in clients.iter().enumerate() {
             if !has_lost_node && setup.must_report.contains(name) {
                 required.push((self.cluster.invariants.len() + number, format!("{name} got no answer")));

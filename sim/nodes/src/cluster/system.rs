@@ -5,7 +5,7 @@
 
 use std::{any::Any, marker::PhantomData, sync::OnceLock};
 
-use cluster::{Definition, mistakes::TABLE_MAX};
+use cluster::{Definition, definition::TARGET_SUFFIX, mistakes::TABLE_MAX};
 use env::event::Facts;
 use failpoints::Catalog;
 use harness::{
@@ -48,6 +48,8 @@ pub(super) struct Installed<F: Facts> {
     test_name: String,
     checks: Vec<CheckSpec<Declared<F>>>,
     scenarios: Vec<&'static Scenario<Declared<F>>>,
+    /// The declared roles, and those of the nodes for which operations are allowed.
+    roles: Vec<&'static str>,
     role_facts: Vec<&'static str>,
     /// All names that a process can have. The nodes come first.
     names: Vec<String>,
@@ -81,10 +83,12 @@ pub(super) fn install<F: Facts>(cluster: Definition<F>, test_name: String) {
         &*Box::leak(Box::new(Scenario { name, doc: "A scenario of the cluster.", histories: &[], generate }))
     };
     let scenarios = cluster.scenarios.iter().zip(generators).map(scenario).collect();
+    let targets = cluster.guards.iter().map(|guard| &*format!("{}{TARGET_SUFFIX}", guard.name).leak());
+    let roles = cluster.roles.iter().map(|(name, _)| *name).chain(targets).collect();
     let role_facts = cluster.roles.iter().map(|(_, fact)| *fact).collect();
     let nodes = cluster.node_names();
     let (node_count, names) = (nodes.len(), [nodes, cluster.client_names(), vec![OPERATOR.to_owned()]].concat());
-    let installed = Installed { cluster, test_name, checks, scenarios, role_facts, names, node_count };
+    let installed = Installed { cluster, test_name, checks, scenarios, roles, role_facts, names, node_count };
     assert!(INSTALLED.set(Box::new(installed)).is_ok(), "a program has one cluster; use `test` for several");
 }
 
@@ -209,7 +213,7 @@ impl<F: Facts> System for Declared<F> {
             ("release", cluster.releases.clone()),
             ("kind of message", cluster.messages.clone()),
             ("admin operation", cluster.operations.iter().map(|(name, _)| *name).collect()),
-            (ROLES, cluster.roles.iter().map(|(name, _)| *name).collect()),
+            (ROLES, installed::<F>().roles.clone()),
         ])
     }
 

@@ -72,6 +72,10 @@ impl Machine {
         self.state.lock().is_lost
     }
 
+    pub(crate) fn set_lost(&self, is_lost: bool) {
+        self.state.lock().is_lost = is_lost;
+    }
+
     /// How often the disk was wiped.
     pub fn wipes(&self) -> u64 {
         self.state.lock().wipes

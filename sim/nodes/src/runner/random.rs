@@ -11,6 +11,7 @@ mod episodes;
 mod failpoints;
 mod faults;
 mod long;
+mod members;
 mod menu;
 mod recovery;
 mod short;
@@ -23,11 +24,15 @@ use harness::{
     shapes::Turn,
 };
 
-pub(crate) use self::menu::Menu;
 use self::recovery::Opening;
 pub use self::{
     failpoints::Failpoints,
     targets::{Target, declared_targets},
+};
+pub(crate) use self::{
+    members::Changes,
+    menu::{Menu, OperationTargets},
+    recovery::CATCH_UP,
 };
 use super::{Action, knobs};
 
@@ -36,6 +41,9 @@ pub(crate) const SCENARIO: &str = cluster::RANDOM;
 
 /// The length of the recording run after the system's start. It covers timers of up to half a minute.
 const RECORDING: Nanos = Nanos::secs(32);
+
+/// The most faults in a plan of episodes.
+const FAULTS_MAX: u64 = 24;
 
 /// Returns a duration between 1 ms and 4 s. Its order of magnitude is drawn first.
 pub fn any_duration(stream: &mut Stream) -> Nanos {
@@ -56,7 +64,7 @@ pub(crate) fn recording_plan<S: System<Action = Action>>(setup: S::Setup) -> Pla
 /// Adds knobs and steps to an empty plan. Returns the time within which its episodes begin.
 pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut menu: Menu) -> Nanos {
     let root = Seed::new(plan.seed).split(SCENARIO);
-    let opening = Opening::draw(&mut menu, &mut root.split("recovery").stream());
+    let opening = Opening::draw(&mut menu, root.split("recovery"));
     // A system that starts slowly may still have quick timers, so some plans only wait for its start.
     let is_quick = menu.pace > 1 && root.split("pace").stream().ratio(1, 3);
     let start =
@@ -64,14 +72,18 @@ pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut men
     if is_quick {
         menu.pace = 1;
     }
-    let (menu, opening_lasts) = (&menu, opening.lasting.0);
+    let (menu, opening_lasts, has_recovery) = (&menu, opening.lasting.0, !opening.is_empty());
     if let Some(limit) = menu.recovers_within {
         knobs::set(plan, knobs::RECOVERS_WITHIN, limit);
     }
     let short = || short::draw(menu, Turn::of(plan.seed), root.split("short").stream());
+    let finish = |mut steps, lasting| {
+        members::add(&mut steps, menu, lasting, root.split("members").stream());
+        start.followed_by(opening.followed_by(steps))
+    };
     if let Some((steps, lasting)) = long::draw(menu, plan.seed, root.split("long").stream()).or_else(short) {
         add_latencies(plan, &mut root.split("knobs").stream(), Nanos::millis(5));
-        plan.steps = start.followed_by(opening.followed_by(steps));
+        plan.steps = finish(steps, lasting);
         return Nanos(opening_lasts + lasting.0);
     }
 
@@ -80,7 +92,7 @@ pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut men
     let is_slow = stream.ratio(1, 8);
     add_latencies(plan, stream, if is_slow { Nanos::millis(50) } else { Nanos::millis(5) });
     // A recovery runs only once, so it must not lose its messages.
-    if stream.ratio(1, 2) && opening.is_empty() {
+    if stream.ratio(1, 2) && !has_recovery {
         for knob in [knobs::NET_LOSS, knobs::NET_DUPLICATE, knobs::NET_REORDER] {
             if stream.ratio(2, 3) {
                 knobs::set(plan, knob, Ratio::ppm(log_uniform(stream, 2_000, 200_000) as u32));
@@ -89,7 +101,7 @@ pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut men
     }
     let lasting = Nanos(opening_lasts + horizon.0);
     knobs::set(plan, knobs::RUN_FOR, lasting);
-    plan.steps = start.followed_by(opening.followed_by(episodes::draw(menu, horizon, root)));
+    plan.steps = finish(episodes::draw(menu, horizon, FAULTS_MAX, root), horizon);
     lasting
 }
 

@@ -45,7 +45,7 @@ pub struct Runner<S: System> {
     pub(crate) times: Times,
     machines: BTreeMap<String, Arc<Machine>>,
     /// Whether a rolling upgrade is under way. The next one waits for its end.
-    pub(super) is_upgrading: AtomicBool,
+    pub(crate) is_upgrading: AtomicBool,
     /// The node at which a rolling upgrade has stopped.
     pub(super) stuck_in_upgrade: Mutex<Option<String>>,
     /// The number of steps that pause the clients at the moment.
@@ -202,7 +202,7 @@ impl<S: System> Runner<S> {
 
     /// Kills a process and wipes its disk. It never starts again.
     pub fn lose(&self, name: &str) {
-        self.machine(name).state.lock().is_lost = true;
+        self.machine(name).set_lost(true);
         self.wipe(name);
     }
 

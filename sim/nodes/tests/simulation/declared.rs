@@ -6,6 +6,8 @@
 mod clients;
 #[path = "declared/failures.rs"]
 mod failures;
+#[path = "declared/members.rs"]
+mod members;
 #[path = "declared/obligations.rs"]
 mod obligations;
 #[path = "declared/pace.rs"]

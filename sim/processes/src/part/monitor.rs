@@ -9,12 +9,13 @@ use std::{
     time::Duration,
 };
 
-use cluster::{Definition, Event, property::Closure, traced};
+use cluster::{Allowed, Definition, Event, property::Closure, traced};
 use env::event::Facts;
 use runs::{event::SimulatorEvent, plan::FactSpec};
 use serde_json::{Value, json};
 
 use super::{Outcome, facts::CLIENT_FIELD, names, variable};
+use crate::system_file::restricted_tables;
 
 /// The pause between two batches of events. A violation still gets the time of its event.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -27,7 +28,9 @@ struct Monitor<F: 'static> {
     kinds: Vec<FactSpec>,
     /// The invariants come first.
     properties: Vec<(&'static str, Closure<F>)>,
-    /// The nodes that are not lost.
+    /// The closures of `Cluster::allow`, each with its latest result in this batch.
+    guards: Vec<(&'static str, Closure<F, Allowed>, Allowed)>,
+    /// The nodes that are neither lost nor unused spares.
     nodes: Vec<&'static str>,
     /// The names of all processes so far, with the number of their starts.
     starts: BTreeMap<&'static str, u32>,
@@ -48,9 +51,11 @@ struct Group {
 pub fn serve<F: Facts>(cluster: &'static Definition<F>, mut output: File) -> Outcome {
     let properties = cluster.invariants.iter().chain(&cluster.goals).chain(&cluster.sometimes);
     let properties = properties.map(|property| (property.name, (property.create)())).collect();
-    let nodes = names("NODES").into_iter().map(|name| &*name.leak()).collect();
+    let guards = cluster.guards.iter().map(|guard| (guard.name, (guard.create)(), None)).collect();
+    let founders = names("NODES").into_iter().filter(|name| cluster.spare_operation(name).is_none());
+    let nodes = founders.map(|name| &*name.leak()).collect();
     let (starts, results, violated) = Default::default();
-    let mut monitor = Monitor { cluster, kinds: F::kinds(), properties, nodes, starts, results, violated };
+    let mut monitor = Monitor { cluster, kinds: F::kinds(), properties, guards, nodes, starts, results, violated };
     // A failed assertion in a closure is a violation.
     std::panic::set_hook(Box::new(|panic| {
         *PANIC.lock().expect("no code panics with it") = panic.to_string().replace('\n', " ")
@@ -92,14 +97,26 @@ impl<F: Facts> Monitor<F> {
         if line["kind"] == "lost" {
             self.nodes.retain(|other| *other != node);
         }
+        if line["kind"] == "process-started" && incarnation == 1 && self.cluster.spare_operation(node).is_some() {
+            self.nodes.push(node);
+        }
         if fact.is_none() && simulator.is_none() {
             return Ok(());
         }
 
         let time = Duration::from_secs_f64(line["time"].as_f64().unwrap_or_default());
+        let event = || Event::new((node, incarnation, time), (fact.as_ref(), simulator.as_ref()), &self.nodes);
+        for (name, closure, latest) in &mut self.guards {
+            let mistake = |what: &str| format!("the closure that allows `{name}` {what}");
+            let allowed = catch_unwind(AssertUnwindSafe(|| closure(event())));
+            let Some(nodes) = allowed.map_err(|_| mistake(&PANIC.lock().expect("it is free")))? else { continue };
+            if let Some(unknown) = nodes.iter().find(|node| self.cluster.group_of(node).is_none()) {
+                return Err(mistake(&format!("returned `{unknown}`, which is no node")).into());
+            }
+            *latest = Some(nodes);
+        }
         for (position, (_, closure)) in self.properties.iter_mut().enumerate() {
-            let event = Event::new((node, incarnation, time), (fact.as_ref(), simulator.as_ref()), &self.nodes);
-            let checked = catch_unwind(AssertUnwindSafe(|| closure(event)));
+            let checked = catch_unwind(AssertUnwindSafe(|| closure(event())));
             let Some(result) = checked.unwrap_or_else(|_| Some(Err(PANIC.lock().expect("it is free").clone()))) else {
                 continue;
             };
@@ -143,6 +160,12 @@ impl<F: Facts> Monitor<F> {
         let line = |(group, (number, error)): (Group, (u64, Option<String>))| {
             format!("{}\n", json!({ "property": self.properties[group.property].0, "event": number, "error": error }))
         };
-        results.into_iter().map(line).collect()
+        let mut lines: String = results.into_iter().map(line).collect();
+        for (name, _, latest) in &mut self.guards {
+            let Some(nodes) = latest.take() else { continue };
+            let line = |table| format!("{}\n", json!({ "admin": table, "machines": nodes }));
+            lines.extend(restricted_tables(self.cluster, name).into_iter().map(line));
+        }
+        lines
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use cluster::{
     Call, Definition, Exit, Me, OPERATOR, Stop,
-    definition::{Body, Group, Main},
+    definition::{Body, Group, Main, setting_variable},
 };
 use env::{BoxFuture, Env, event::Facts};
 use signal_hook::{
@@ -38,7 +38,7 @@ pub fn node<F: Facts>(cluster: &'static Definition<F>, group: &str, release: usi
         None if release > 0 => return Err(missing("release number", &(release + 1).to_string()).into()),
         name => name.copied().unwrap_or_default(),
     };
-    let me = me(group, variable("NODE"), release, DISK.into());
+    let me = me(cluster, group, variable("NODE"), release, DISK.into());
     if let Some((link, program)) = system_file::program_of(cluster, group, release) {
         let mut command = Command::new(Path::new("/here").join(link));
         let error = (program.configure)(command.env_remove(super::VARIABLE), me).exec();
@@ -58,9 +58,7 @@ pub fn client<F: Facts>(cluster: &'static Definition<F>, name: &str) -> Outcome 
     let group = cluster.clients.iter().find(has_name).ok_or_else(|| missing("client", name))?;
     let Body::Task(main) = &group.body else { unreachable!("clients are tasks") };
     begin(cluster, Some(name.to_owned()));
-    let mut me = me(group, name.to_owned(), cluster.releases.first().unwrap_or(&""), Path::new(DISK).join(name));
-    me.peers = group.names(*group.range().end());
-    me.number = 1 + me.peers.iter().take_while(|peer| *peer != name).count() as u64;
+    let me = me(cluster, group, name.to_owned(), cluster.releases.first().unwrap_or(&""), Path::new(DISK).join(name));
     run_task(cluster, client_runtime()?, main, me)
 }
 
@@ -68,7 +66,8 @@ pub fn operation<F: Facts>(cluster: &'static Definition<F>, name: &str) -> Outco
     let (_, operate) = cluster.operations.iter().find(|it| it.0 == name).ok_or_else(|| missing("operation", name))?;
     begin(cluster, Some(OPERATOR.to_owned()));
     let (nodes, members) = (names("NODES"), names("MEMBERS"));
-    let lost = nodes.iter().filter(|node| !members.contains(node)).cloned().collect();
+    let is_lost = |node: &&String| !members.contains(node) && cluster.spare_operation(node).is_none();
+    let lost = nodes.iter().filter(is_lost).cloned().collect();
     let call = Call::new(variable("NODE"), variable("ARGUMENT").parse()?, nodes, lost);
     client_runtime()?.block_on(async { Ok(operate(new_env(cluster, Path::new(DISK))?, call).await?) })
 }
@@ -111,11 +110,19 @@ fn outcome(exit: Exit) -> Outcome {
     }
 }
 
-fn me<F>(group: &Group<F>, name: String, release: &str, directory: PathBuf) -> Me {
-    let nodes = names("NODES");
-    let peers = group.names(*group.range().end()).into_iter().filter(|peer| nodes.contains(peer)).collect();
+fn me<F>(cluster: &Definition<F>, group: &Group<F>, name: String, release: &str, directory: PathBuf) -> Me {
+    let (nodes, mut peers) = (names("NODES"), cluster.peers(group, *group.range().end()));
+    if nodes.contains(&name) {
+        peers.retain(|peer| nodes.contains(peer));
+    }
     let mut me = Me::new(name, peers, nodes, release.to_owned(), Arc::new(StopSignal));
     me.directory = directory;
+    me.founders.retain(|peer| cluster.spare_operation(peer).is_none());
+    me.joins = std::env::var("JOINS").is_ok_and(|value| value == "yes");
+    for (name, values) in &cluster.settings {
+        // A plan may be older than the setting.
+        me.settings.push((name, std::env::var(setting_variable(name)).unwrap_or_else(|_| values[0].clone())));
+    }
     me
 }
 

@@ -46,6 +46,8 @@ pub struct Operator {
     commands_started: u64,
     /// The `argument` of the latest `admin` step, if it has one.
     argument: Option<u64>,
+    /// Whether a table with `ends-rollback` has begun.
+    pub has_ended_rollback: bool,
 }
 
 /// One execution of a task from the system file's `[admin.NAME]` tables: which task runs, and for which node.

@@ -51,6 +51,9 @@ use crate::{
     spec::settings::Variables,
 };
 
+/// A command that mentions this variable gets it on a machine that was added or wiped.
+const JOINS: &str = "JOINS";
+
 /// The error code with which a run ends without a verdict if an `[admin.NAME]` task in the system file is wrong, for
 /// example because it never succeeds.
 pub const ADMIN_WORKS: &str = "admin-works";
@@ -100,6 +103,8 @@ struct Server {
     program: Option<ProgramId>,
     /// The simulated time of the latest start.
     started_ns: u64,
+    /// Whether a procedure has given the machine an empty disk.
+    is_replaced: bool,
     /// Whether the machine has no power.
     is_off: bool,
     /// The index of the release of the next start.
@@ -206,6 +211,10 @@ impl Servers {
         self.by_node[node].is_held_down
     }
 
+    pub fn note_empty_disk(&mut self, node: usize) {
+        self.by_node[node].is_replaced = true;
+    }
+
     /// Keeps the node's server from starting, even when a fault ends, or allows it to start again.
     pub fn set_held_down(&mut self, node: usize, is_held_down: bool) {
         self.by_node[node].is_held_down = is_held_down;
@@ -277,6 +286,9 @@ impl Servers {
             ""
         };
         let mut variables = vec![("FIRST".to_owned(), first.to_owned())];
+        if server.is_replaced && command.contains(JOINS) {
+            variables.push((JOINS.to_owned(), "yes".to_owned()));
+        }
         variables.extend(server.procedure_variables.iter().flatten().cloned());
         variables.extend(inbox::variable(run, node));
         commands::release_program(&run.machines, node, command, &variables, self.wants_upgrade(node))

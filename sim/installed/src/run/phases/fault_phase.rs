@@ -16,6 +16,7 @@ use crate::{
     run::{
         components::{disks::PreparedDisks, operator::AdminInvocation, pairs::Activity},
         state::{NoEffect, Phase, Stop},
+        workloads::monitor,
         world::{
             World, outages,
             steps::begin_step,
@@ -134,6 +135,7 @@ fn execute_admin_step(
     for node in nodes.unwrap_or_default() {
         world.record_fact(node, Fact::AdminBegan { name: Text::from(table_name) });
         world.note_activity(Activity::Admin(table_index));
+        world.operator_mut().has_ended_rollback |= table.ends_rollback;
 
         let invocation = AdminInvocation {
             admin: table_index,
@@ -178,17 +180,29 @@ fn select_nodes(
     let table = &world.system().operator.admins[admin];
     let count = if table.is_command && !table.is_exclusive { candidates.len() } else { 1 };
     let (mut nodes, mut refusal) = (Vec::new(), None);
-    for &node in &candidates[..count] {
-        let outcome = match check_preconditions(world, table, node) {
-            Ok(()) => reruns::check_before_step(world, Rerun { admin, node, is_at_rest: false })?,
+    let allowed = monitor::allowed_nodes(world, &table.name)?;
+    for &named in &candidates[..count] {
+        let node = allowed.as_deref().map_or(Ok(named), |allowed| allowed_target(world, table, named, allowed));
+        let outcome = match node.and_then(|node| check_preconditions(world, table, node).map(|()| node)) {
+            Ok(node) => reruns::check_before_step(world, Rerun { admin, node, is_at_rest: false })?.map(|()| node),
             refused => refused,
         };
         match outcome {
-            Ok(()) => nodes.push(node),
+            Ok(node) => nodes.push(node),
             Err(reason) => refusal = Some(reason),
         }
     }
     Ok(refusal.filter(|_| nodes.is_empty()).map_or(Ok(nodes), Err))
+}
+
+/// Returns `node` if the monitor allows it. A random plan cannot know that, so it may get another node of the same kind.
+fn allowed_target(world: &World<'_>, table: &Admin, node: usize, allowed: &[usize]) -> Result<usize, NoEffect> {
+    let is_random =
+        !knobs::is_hand_written(world.plan()) && world.system().named_scenario(&world.plan().scenario).is_none();
+    let targets_role = world.system().operator.roles.iter().any(|(role, _)| table.node.as_ref() == Some(role));
+    let others = if is_random && !targets_role { world.machines().peers(node) } else { Vec::new() };
+    let found = [node].into_iter().chain(others).find(|node| allowed.contains(node));
+    found.ok_or_else(|| NoEffect::NotAllowed { admin: table.name.clone(), machine: world.machine_name(node) })
 }
 
 /// The node that an admin command or procedure works on if neither its `[admin.NAME]` table nor the plan step names
@@ -227,6 +241,12 @@ fn check_preconditions(world: &World<'_>, table: &Admin, node: usize) -> Result<
     }
     if (run.machines.members().len() as u64) < table.machines_min {
         return Err(NoEffect::TooFewMembers { admin: table.name.clone(), needed: table.machines_min });
+    }
+    // That machine may be about to start in the older release.
+    if table.ends_rollback
+        && let Some(down) = run.machines.members().into_iter().find(|member| !world.servers().is_serving(*member))
+    {
+        return Err(NoEffect::MachineDown { machine: run.machine_name(down) });
     }
     if table.keeps_majority {
         let kind = &run.system.nodes[node].kind;

@@ -19,6 +19,10 @@ pub enum NoEffect {
     TooManyOut { kind: String, out_max: u64 },
     #[error("it would leave no majority of `{kind}`")]
     NoMajority { kind: String },
+    #[error("the monitor did not allow `{admin}` for {machine}")]
+    NotAllowed { admin: String, machine: String },
+    #[error("a table with `ends-rollback` had begun")]
+    RollbackEnded,
     /// The command of a step with `blocks`.
     #[error("`{admin}` failed: {why}")]
     Refused { admin: String, why: String },

@@ -62,6 +62,8 @@ struct Running {
     results: Vec<Results>,
     /// When an invariant last had a result for an event of each machine.
     checked_ns: BTreeMap<usize, u64>,
+    /// The names of the machines for which each restricted admin table may run.
+    allowed: BTreeMap<String, Vec<String>>,
     last_line: String,
 }
 
@@ -81,12 +83,15 @@ struct Results {
 
 /// A line of the program's output.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Line {
-    property: Option<String>,
-    event: Option<usize>,
-    error: Option<String>,
-    seen: Option<usize>,
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "a line needs `property` and `event`, `admin` and `machines`, or only `seen`"
+)]
+enum Line {
+    Result { property: String, event: usize, error: Option<String> },
+    Allowed { admin: String, machines: Vec<String> },
+    Seen { seen: usize },
 }
 
 fn properties<'a>(world: &World<'a>) -> &'a [(String, PropertyKind)] {
@@ -136,7 +141,7 @@ impl Workload for Monitor {
         }
         let reject = |why: &str| fail(WORKS, format!("the monitor prints `{}`; {why}", display_line(printed.line)));
         match serde_json::from_str(printed.line) {
-            Ok(Line { property: Some(name), event: Some(number), error, seen: None }) => {
+            Ok(Line::Result { property: name, event: number, error }) => {
                 let Some(position) = properties(world).iter().position(|(known, _)| *known == name) else {
                     return reject("`[monitor]` has no such property");
                 };
@@ -145,10 +150,13 @@ impl Workload for Monitor {
                 }
                 note_result(world, position, number, error);
             }
-            Ok(Line { property: None, event: None, error: None, seen: Some(number) }) => {
-                world.state_mut::<Running>().seen = number;
+            Ok(Line::Allowed { admin, machines }) => {
+                if !is_restricted(world, &admin) {
+                    return reject("`restricts` has no such table");
+                }
+                world.state_mut::<Running>().allowed.insert(admin, machines);
             }
-            Ok(_) => return reject("a line needs `property` and `event`, or only `seen`"),
+            Ok(Line::Seen { seen }) => world.state_mut::<Running>().seen = seen,
             Err(error) => return reject(&error.to_string()),
         }
         Ok(true)
@@ -171,8 +179,8 @@ fn start(world: &mut World<'_>) -> Result<(), Stop> {
     program.environment.push((EVENTS_VARIABLE.to_owned(), EVENTS_FILE.to_owned()));
     world.spawn(world.machines().operator(), Owner::Workload(NAME), &program)?;
     let results = vec![Results::default(); config.properties.len()];
-    let (checked_ns, last_line) = Default::default();
-    world.add_state(Running { file, sent: 0, seen: 0, next_batch_ns: 0, results, checked_ns, last_line });
+    let (checked_ns, allowed, last_line) = Default::default();
+    world.add_state(Running { file, sent: 0, seen: 0, next_batch_ns: 0, results, checked_ns, allowed, last_line });
     Ok(())
 }
 
@@ -187,6 +195,20 @@ fn send_events(world: &mut World<'_>) -> Result<(), Stop> {
         .file
         .write_all(lines.as_bytes())
         .or_else(|error| fail("files", format!("cannot write {EVENTS_FILE}: {error}")))
+}
+
+fn is_restricted(world: &World<'_>, admin: &str) -> bool {
+    world.system().operator.monitor.iter().flat_map(|monitor| &monitor.restricts).any(|name| name == admin)
+}
+
+/// Returns the machines for which an admin table may run now, or `None` if the monitor does not restrict it.
+pub fn allowed_nodes(world: &mut World<'_>, admin: &str) -> Result<Option<Vec<usize>>, Stop> {
+    if !is_restricted(world, admin) {
+        return Ok(None);
+    }
+    catch_up(world)?;
+    let names = world.state::<Running>().allowed.get(admin).into_iter().flatten();
+    Ok(Some(names.flat_map(|name| world.machines().resolve_name(name)).collect()))
 }
 
 /// Waits until the program has evaluated all events so far.

@@ -127,6 +127,7 @@ impl World<'_> {
     /// Erases the disk of a stopped node, and tells the checkers and the workloads that its data is gone.
     pub fn wipe_disk(&mut self, node: usize) -> Result<(), Stop> {
         self.replace_disk(node, |cluster| cluster.wipe(node as HostId))?;
+        self.servers.note_empty_disk(node);
         self.run.excuse(ExcuseReason::EmptyDisk, &[node]);
         self.notify_workloads(Notification::EmptyDisk(node));
         self.run.record_simulator_event(node, SimulatorEvent::DiskWiped {});

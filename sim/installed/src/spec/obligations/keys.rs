@@ -52,9 +52,9 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("run", &["with-faults", "without-faults", "at-most-out", "crates"], SHAPES_PLANS),
     ("run", &["excuse-panics"], PLAIN_SETTING),
     ("run", &["facts"], Coverage::Declared(ObligationKind::Fact, "[run]\nfacts = ['a']")),
-    ("admin", &["may-refuse", "keeps-majority"], PART_OF_ADMIN_TABLE),
+    ("admin", &["may-refuse", "ends-rollback", "keeps-majority"], PART_OF_ADMIN_TABLE),
     ("do", &["rest"], PART_OF_ADMIN_TABLE),
-    ("monitor", &["command", "reads"], PLAIN_SETTING),
+    ("monitor", &["command", "restricts", "reads"], PLAIN_SETTING),
     ("client", &["numbers", "routes"], PLAIN_SETTING),
     (
         "monitor",

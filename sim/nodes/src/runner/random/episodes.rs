@@ -10,28 +10,27 @@ use super::{
     faults::{self, Episode, Steps},
     log_uniform,
     long::LONG_DELAY,
-    one_of, rounded,
-    short::ARGUMENTS,
-    time,
+    menu::ARGUMENTS,
+    one_of, rounded, time,
 };
 use crate::{
     disk::CrashKeep,
-    runner::{Action, DiskFault, Operation, Release},
+    runner::{Action, DiskFault, Release},
 };
 
-const EPISODES_MAX: u64 = 24;
 const OPERATIONS_MAX: u64 = 12;
 const SERIES_MAX: u64 = 5;
 
 /// Draws the steps of a plan. Its episodes begin within `horizon`.
-pub(super) fn draw(menu: &Menu, horizon: Nanos, root: Seed) -> Vec<Step<Action>> {
+pub(super) fn draw(menu: &Menu, horizon: Nanos, faults_max: u64, root: Seed) -> Vec<Step<Action>> {
     let mut stream = root.split("episodes").stream();
     let favourite = draw_target(menu, &mut stream);
-    let mut plan = Schedule { menu, horizon, stream, steps: Vec::new(), anchors: Vec::new(), favourite };
+    let argument = stream.below(ARGUMENTS);
+    let mut plan = Schedule { menu, horizon, stream, steps: Vec::new(), anchors: Vec::new(), favourite, argument };
 
     plan.add_permanent_failpoints(root);
     plan.add_upgrades();
-    let count = log_uniform(&mut plan.stream, 1, EPISODES_MAX);
+    let count = log_uniform(&mut plan.stream, 1, faults_max);
     let has_operations = !menu.operations.is_empty() && menu.has("admin") && plan.stream.ratio(3, 4);
     let operations = if has_operations { log_uniform(&mut plan.stream, 1, OPERATIONS_MAX) } else { 0 };
     let mut are_faults: Vec<bool> = (0..count + operations).map(|number| number < count).collect();
@@ -45,7 +44,6 @@ pub(super) fn draw(menu: &Menu, horizon: Nanos, root: Seed) -> Vec<Step<Action>>
             plan.add_fault(fault, count);
         }
     }
-    plan.add_losses();
     plan.add_final_power_loss();
     plan.add_certain_fault();
     plan.steps
@@ -60,6 +58,8 @@ struct Schedule<'a> {
     anchors: Vec<Anchor>,
     /// The target of half of the aimed faults. A narrow window needs several attempts.
     favourite: Option<&'a Target>,
+    /// The argument of half of the operations.
+    argument: u64,
 }
 
 /// The first step of an episode, which later ones can follow.
@@ -135,10 +135,13 @@ impl<'a> Schedule<'a> {
     fn add_operation(&mut self) {
         let (when, victim) = self.draw_start();
         let count = one_of(&mut self.stream, &[1, 1, 2]);
+        // Operations on the same data interact most.
+        let shared = self.stream.ratio(1, 2).then_some(self.argument);
         let operation = |number| {
-            let operation = Operation::new(one_of(&mut self.stream, &self.menu.operations));
+            let position = self.menu.draw_operation(&mut self.stream);
             let node = if number == 0 { victim.clone() } else { one_of(&mut self.stream, &self.menu.nodes) };
-            (Nanos::ZERO, Action::Admin { operation, node: Node::new(node), argument: self.stream.below(ARGUMENTS) })
+            let argument = shared.unwrap_or_else(|| self.stream.below(ARGUMENTS));
+            (Nanos::ZERO, self.menu.call(position, &node, argument, &mut self.stream))
         };
         let mut steps: Steps = (0..count).map(operation).collect();
         // Steps that follow an operation wait for its end. Those that follow this note overlap with it.
@@ -166,14 +169,6 @@ impl<'a> Schedule<'a> {
         Nanos(rounded(self.stream.range(0..=self.horizon.0)))
     }
 
-    /// Returns a node, or a role.
-    fn any_victim(&mut self) -> String {
-        match self.stream.pick(&self.menu.roles) {
-            Some(role) if self.stream.ratio(2, 5) => (*role).to_owned(),
-            _ => one_of(&mut self.stream, &self.menu.nodes),
-        }
-    }
-
     /// Returns the start of an episode, and its victim.
     fn draw_start(&mut self) -> (When, String) {
         let target = if self.stream.ratio(1, 2) { self.favourite } else { draw_target(self.menu, &mut self.stream) };
@@ -188,11 +183,11 @@ impl<'a> Schedule<'a> {
                 let victim = match self.stream.ratio(2, 5) {
                     true if is_named => anchor.victim,
                     true => "same".to_owned(),
-                    false => self.any_victim(),
+                    false => self.menu.draw_victim(&mut self.stream),
                 };
                 (When::After { step: anchor.number, wait: Nanos(offset.0 + delay.0) }, victim)
             }
-            _ => (When::At(self.any_time()), self.any_victim()),
+            _ => (When::At(self.any_time()), self.menu.draw_victim(&mut self.stream)),
         }
     }
 
@@ -218,7 +213,7 @@ impl<'a> Schedule<'a> {
 
         let is_node = sighting.is_none_or(|seen| seen.is_node);
         let victim = match sighting {
-            _ if !is_node || self.stream.ratio(1, 4) => self.any_victim(),
+            _ if !is_node || self.stream.ratio(1, 4) => self.menu.draw_victim(&mut self.stream),
             _ if has_roles => "reporter".to_owned(),
             Some(seen) if target.sightings.len() == 1 && self.stream.ratio(3, 4) => seen.process.clone(),
             _ => one_of(&mut self.stream, &self.menu.nodes),
@@ -260,20 +255,6 @@ impl<'a> Schedule<'a> {
             // Steps that follow this note overlap with the upgrade.
             let steps = vec![(Nanos::ZERO, Action::Note {}), (Nanos::ZERO, Action::Upgrade { release, every, nodes })];
             self.add(When::At(at), victim, every.unwrap_or_default(), steps);
-        }
-    }
-
-    fn add_losses(&mut self) {
-        for group in &self.menu.losing_groups {
-            if group.len() < 3 || !self.menu.has("lose") || self.stream.ratio(3, 4) {
-                continue;
-            }
-            let mut nodes = group.clone();
-            self.stream.shuffle(&mut nodes);
-            for node in &nodes[..self.stream.range(1..=(group.len() as u64 - 1) / 2) as usize] {
-                let at = self.any_time();
-                self.push(When::At(at), Action::Lose { node: Node::new(node) });
-            }
         }
     }
 

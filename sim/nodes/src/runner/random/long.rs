@@ -14,13 +14,12 @@ use harness::{
 use super::{
     Menu,
     faults::{self, Episode},
-    one_of,
-    short::ARGUMENTS,
-    time, traps,
+    menu::ARGUMENTS,
+    one_of, time, traps,
 };
 use crate::{
     disk::CrashKeep,
-    runner::{Action, Operation, Release},
+    runner::{Action, Release},
 };
 
 /// One in this many seeds has a long plan.
@@ -56,10 +55,10 @@ pub(super) fn draw(menu: &Menu, seed: u64, mut stream: Stream) -> Option<(Vec<St
                 at(begin_ns, Action::Upgrade { release, every: Some(Nanos::millis(100)), nodes: None });
             }
         }
-        if let Some(operation) = stream.pick(&menu.operations).filter(|_| menu.has("admin")) {
-            let (operation, node) = (Operation::new(*operation), Node::new(one_of(&mut stream, &menu.nodes)));
+        if !menu.operations.is_empty() && menu.has("admin") {
+            let (position, node) = (menu.draw_operation(&mut stream), one_of(&mut stream, &menu.nodes));
             let delay = time(&mut stream, Nanos::millis(1), Nanos(length.0 / 2));
-            at(begin_ns + delay.0, Action::Admin { operation, node, argument: stream.below(ARGUMENTS) });
+            at(begin_ns + delay.0, menu.call(position, &node, stream.below(ARGUMENTS), &mut stream));
         }
         for turn in round * FAULTS_PER_ROUND..(round + 1) * FAULTS_PER_ROUND {
             let kind = kinds[((first_turn + turn) % kinds.len() as u64) as usize];

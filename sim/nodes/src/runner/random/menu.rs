@@ -3,17 +3,27 @@
 use harness::{
     Stream, System,
     aiming::Recording,
-    plan::{Action as _, Nanos, vocabulary},
+    plan::{Action as _, Nanos, Node, vocabulary},
     run::{LeftOut, Target as Coverage},
     system::Setup as _,
 };
 
-use super::{Failpoints, Target, declared_targets, faults, targets};
-use crate::runner::Times;
+use super::{Changes, Failpoints, Target, declared_targets, faults, one_of, targets};
+use crate::runner::{Action, Operation, Times};
+
+/// The `argument` of an admin operation is below this.
+pub(super) const ARGUMENTS: u64 = 100;
+
+/// The nodes that an operation is for.
+pub(crate) enum OperationTargets {
+    Any,
+    Nodes(Vec<String>),
+    Role(String),
+}
 
 /// The names and the faults that a system offers. It has no type parameter, so the generator is compiled only once.
 pub(crate) struct Menu {
-    pub(super) nodes: Vec<String>,
+    pub(crate) nodes: Vec<String>,
     pub(super) clients: Vec<String>,
     /// The kinds of steps that plans may contain.
     pub(crate) kinds: Vec<&'static str>,
@@ -30,13 +40,12 @@ pub(crate) struct Menu {
     pub(crate) limits_outages: bool,
     pub(crate) roles: Vec<&'static str>,
     pub(crate) messages: Vec<&'static str>,
-    pub(crate) operations: Vec<&'static str>,
+    pub(crate) operations: Vec<(&'static str, OperationTargets)>,
     /// The release of this plan, and the one to upgrade to.
     pub(crate) upgrade: Option<(&'static str, &'static str)>,
     pub(crate) has_rollbacks: bool,
     pub(crate) has_disk_errors: bool,
-    /// The groups of nodes that may each lose a minority.
-    pub(crate) losing_groups: Vec<Vec<String>>,
+    pub(crate) changes: Changes,
     /// The operation that recovers from a lost majority, and the groups that can lose theirs.
     pub(crate) recovery: Option<(&'static str, Vec<Vec<String>>)>,
 }
@@ -64,7 +73,7 @@ impl Menu {
             upgrade: None,
             has_rollbacks: false,
             has_disk_errors: false,
-            losing_groups: Vec::new(),
+            changes: Changes::default(),
             recovery: None,
         }
     }
@@ -98,6 +107,32 @@ impl Menu {
         self.targets.iter().filter(|it| it.component != "disk" && it.sightings.is_empty()).collect()
     }
 
+    /// Returns a node, or a role.
+    pub(super) fn draw_victim(&self, stream: &mut Stream) -> String {
+        match stream.pick(&self.roles) {
+            Some(role) if stream.ratio(2, 5) => (*role).to_owned(),
+            _ => one_of(stream, &self.nodes),
+        }
+    }
+
+    /// Returns the position of an operation. The system must have one.
+    pub(super) fn draw_operation(&self, stream: &mut Stream) -> usize {
+        stream.below(self.operations.len() as u64) as usize
+    }
+
+    /// Returns a call of the operation at `position`, for the node or the role `preferred` if it suits the operation.
+    pub(super) fn call(&self, position: usize, preferred: &str, argument: u64, stream: &mut Stream) -> Action {
+        let (name, targets) = &self.operations[position];
+        let node = match targets {
+            OperationTargets::Role(role) => role,
+            OperationTargets::Nodes(nodes) if nodes.iter().all(|node| node != preferred) => {
+                stream.pick(nodes).expect("a group has a node")
+            }
+            OperationTargets::Any | OperationTargets::Nodes(_) => preferred,
+        };
+        Action::Admin { operation: Operation::new(*name), node: Node::new(node), argument }
+    }
+
     pub(super) fn has(&self, kind: &str) -> bool {
         self.kinds.contains(&kind)
     }
@@ -106,12 +141,14 @@ impl Menu {
     pub(crate) fn left_out(&self) -> Vec<LeftOut> {
         let is_drawn = |name: &str| match name {
             _ if !self.has(name) => false,
-            "admin" => !self.operations.is_empty(),
+            "admin" => !self.operations.is_empty() || self.recovery.is_some(),
+            "wipe" => self.changes.has_wipes,
+            "damage-file" => !self.changes.damaged_files.is_empty(),
             "upgrade" => self.upgrade.is_some(),
-            "lose" => self.recovery.is_some() || self.losing_groups.iter().any(|group| group.len() > 2),
+            "lose" => self.recovery.is_some() || self.changes.losing_groups.iter().any(|group| group.len() > 2),
             _ => faults::available(self).any(|fault| fault.kind == name),
         };
-        let names = crate::runner::Action::KINDS.iter().map(|kind| kind.name).filter(|name| !is_drawn(name));
+        let names = Action::KINDS.iter().map(|kind| kind.name).filter(|name| !is_drawn(name));
         let reason = "it is for written plans, or the system does not offer it";
         names.map(|name| LeftOut { target: Coverage::Step, name, reason }).collect()
     }

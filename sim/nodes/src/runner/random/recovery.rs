@@ -1,19 +1,26 @@
 //! The steps that come before all others in a random plan. They wait for the system's start, or a group loses its
 //! majority, and an operation recovers it from the survivors.
 //!
-//! A forced recovery loses the writes that no survivor has seen. So the loss comes before all other faults, and the
-//! clients pause first. The rest of the plan then tests the recovered system.
+//! Most such losses follow a history of operations, upgrades and faults. A forced recovery loses the writes that no
+//! survivor has seen, so those faults end, and the clients pause, before the loss. The rest of the plan then tests the
+//! recovered system.
 
 use harness::{
-    Stream,
+    Seed,
     plan::{Nanos, Node, Step, When},
 };
 
-use super::{Menu, one_of, short::ARGUMENTS, time};
+use super::{Menu, episodes, members::Changes, menu::ARGUMENTS, one_of, time};
 use crate::runner::{Action, Operation};
 
 /// The time in which all replicas must receive the last write.
-const CATCH_UP: Nanos = Nanos::secs(5);
+pub(crate) const CATCH_UP: Nanos = Nanos::secs(5);
+
+/// With more faults, few operations of a history would succeed.
+const HISTORY_FAULTS_MAX: u64 = 3;
+
+/// The effects of these steps would outlast a history.
+const NOT_IN_HISTORY: [&str; 2] = ["stop", "forget"];
 
 /// The steps up to the end of the recovery.
 #[derive(Default)]
@@ -30,7 +37,8 @@ impl Opening {
     }
 
     /// Draws the opening of some plans, and removes its lost nodes from `menu`. The other plans get an empty one.
-    pub(super) fn draw(menu: &mut Menu, stream: &mut Stream) -> Self {
+    pub(super) fn draw(menu: &mut Menu, root: Seed) -> Self {
+        let stream = &mut root.stream();
         let Some((operation, groups)) = menu.recovery.as_ref().filter(|_| menu.has("lose") && stream.ratio(1, 6))
         else {
             return Self::default();
@@ -40,18 +48,40 @@ impl Opening {
         let survivors = lost.split_off(stream.range(lost.len().div_ceil(2) as u64..=lost.len() as u64 - 1) as usize);
 
         let (busy, catch_up) = (menu.paced(time(stream, Nanos::millis(500), Nanos::secs(4))), menu.paced(CATCH_UP));
+        let (mut opening, mut wait) = (Self::default(), busy);
+        if menu.has("heal") && menu.has("settle") && stream.ratio(3, 4) {
+            (opening, wait) = (Self::history(menu, busy, root.split("history")), catch_up);
+        }
         let can_pause = menu.has("pause-clients") && !menu.clients.is_empty();
         let lasting = Some(Nanos(catch_up.0 + Nanos::millis(100).0));
-        let first = if can_pause { Action::PauseClients { lasting } } else { Action::Note {} };
-        let mut steps = vec![Step { when: When::At(busy), action: first }];
-        let recover = Action::Admin { operation, node: Node::new(&survivors[0]), argument: stream.below(ARGUMENTS) };
-        for action in lost.iter().map(|node| Action::Lose { node: Node::new(node) }).chain([recover]) {
-            let wait = if steps.len() == 1 { catch_up } else { Nanos::ZERO };
-            steps.push(Step { when: When::After { step: steps.len() as u64, wait }, action });
+        opening.then(wait, if can_pause { Action::PauseClients { lasting } } else { Action::Note {} });
+        for (position, node) in lost.iter().enumerate() {
+            opening.then(if position == 0 { catch_up } else { Nanos::ZERO }, Action::Lose { node: Node::new(node) });
         }
+        let (node, argument) = (Node::new(&survivors[0]), stream.below(ARGUMENTS));
+        opening.then(Nanos::ZERO, Action::Admin { operation, node, argument });
         menu.nodes.retain(|node| !lost.contains(node));
-        menu.losing_groups.clear();
-        Self { steps, lasting: Nanos(busy.0 + catch_up.0) }
+        menu.changes = Changes::default();
+        opening
+    }
+
+    /// Draws episodes within `horizon`, and waits until the system works again.
+    fn history(menu: &mut Menu, horizon: Nanos, root: Seed) -> Self {
+        let left_out: Vec<_> = menu.kinds.extract_if(.., |kind| NOT_IN_HISTORY.contains(kind)).collect();
+        let mut steps = episodes::draw(menu, horizon, HISTORY_FAULTS_MAX, root);
+        menu.kinds.extend(left_out);
+
+        let lasting = Nanos(3 * horizon.0);
+        steps.push(Step { when: When::At(lasting), action: Action::Heal {} });
+        let mut history = Self { steps, lasting };
+        history.then(Nanos::ZERO, Action::Settle {});
+        history
+    }
+
+    fn then(&mut self, wait: Nanos, action: Action) {
+        let when = if self.is_empty() { When::At(wait) } else { When::After { step: self.steps.len() as u64, wait } };
+        self.steps.push(Step { when, action });
+        self.lasting.0 += wait.0;
     }
 
     pub(super) fn is_empty(&self) -> bool {

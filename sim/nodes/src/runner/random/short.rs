@@ -8,10 +8,10 @@ use harness::{
     shapes::{self, Move, Recipient, Round, Vocabulary},
 };
 
-use super::{Menu, Target, one_of, rounded, time};
+use super::{Menu, Target, menu::ARGUMENTS, one_of, rounded, time, traps};
 use crate::{
     disk::CrashKeep,
-    runner::{Action, FilterAction, MessageKind, Operation, Release},
+    runner::{Action, FilterAction, MessageKind, Release},
 };
 
 /// Starting and checking the system cost as much as a round, so a plan has several.
@@ -19,9 +19,6 @@ const ROUNDS: u64 = 2;
 
 /// An event that first occurs later than this does not belong to the start of the system.
 const START_UP_MAX: Nanos = Nanos::secs(3);
-
-/// The `argument` of an admin operation is below this.
-pub(super) const ARGUMENTS: u64 = 100;
 
 /// A way in which a node lags, or keeps an operation open.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -113,6 +110,9 @@ pub(super) fn draw(menu: &Menu, turn: shapes::Turn, mut stream: Stream) -> Optio
                 _ => chain.add(next),
             }
         }
+    }
+    if operations > 0 && menu.has("filter") && matches!(turn, shapes::Turn::Overlap(_)) {
+        (0..ROUNDS).for_each(|_| chain.repeat_before_late_messages());
     }
     chain.then(Action::Note {});
     Some((chain.steps, chain.total))
@@ -219,12 +219,7 @@ impl Chain<'_> {
             Recipient::Leader => vec![self.leader()],
             Recipient::Others => self.others(),
         };
-        let operation = Operation::new(self.menu.operations[kind]);
-        let call = |node| Action::Admin {
-            operation: operation.clone(),
-            node: Node::new(node),
-            argument: self.stream.below(ARGUMENTS),
-        };
+        let call = |node: String| self.menu.call(kind, &node, self.stream.below(ARGUMENTS), &mut self.stream);
         nodes.into_iter().map(call).collect()
     }
 
@@ -315,7 +310,7 @@ impl Chain<'_> {
         }
         for _ in 0..self.stream.range(1..=3) {
             self.wait_for(1, 2);
-            let kind = self.stream.below(self.menu.operations.len() as u64) as usize;
+            let kind = self.menu.draw_operation(&mut self.stream);
             self.add(Move::Run(shapes::Operation { kind, on: Recipient::Leader }));
         }
     }
@@ -325,9 +320,62 @@ impl Chain<'_> {
         if is_down {
             self.then(Action::Restart { node: Node::new(&self.laggard), release: None });
         }
+        match self.stream.below(3) {
+            0 => traps::add(&mut self.steps, self.menu, self.last, Nanos(2 * self.pace.0), &mut self.stream),
+            1 if self.menu.has("filter") => self.delay_first_messages(),
+            _ => {}
+        }
         if is_silent {
             self.pause_clients(self.pace);
         }
+    }
+
+    /// Returns the sender and the receiver of a filter for the laggard.
+    fn draw_direction(&mut self) -> (Option<Node>, Option<Node>) {
+        let node = Some(Node::new(&self.laggard));
+        if self.stream.ratio(1, 2) { (node, None) } else { (None, node) }
+    }
+
+    /// Lets the first message of some kinds arrive after its repetition, and after later work.
+    fn delay_first_messages(&mut self) {
+        let (from, to) = self.draw_direction();
+        for kind in &self.menu.messages {
+            if self.stream.ratio(2, 3) {
+                let (from, to, message) = (from.clone(), to.clone(), Some(MessageKind::new(*kind)));
+                let delay = Some(time(&mut self.stream, Nanos(self.pace.0 / 2), Nanos(2 * self.pace.0)));
+                let (action, count, lasting) = (FilterAction::Delay, Some(1), Some(Nanos(2 * self.pace.0)));
+                self.then(Action::Filter { action, message, from, to, delay, count, lasting });
+            }
+        }
+        self.wait_for(1, 1);
+    }
+
+    /// Holds the laggard's messages while operations run and are repeated. They then arrive, and look current.
+    fn repeat_before_late_messages(&mut self) {
+        self.laggard = one_of(&mut self.stream, &self.menu.nodes);
+        let message = self.stream.pick(&self.menu.messages).filter(|_| self.stream.ratio(1, 2));
+        let (message, (from, to)) = (message.map(|kind| MessageKind::new(*kind)), self.draw_direction());
+        let (action, count) = (FilterAction::Hold, one_of(&mut self.stream, &[None, None, Some(1)]));
+        self.then(Action::Filter {
+            action,
+            message,
+            from,
+            to,
+            delay: None,
+            count,
+            lasting: Some(Nanos(4 * self.pace.0)),
+        });
+
+        let (repeated, argument) = (self.menu.draw_operation(&mut self.stream), self.stream.below(ARGUMENTS));
+        for _ in 0..self.stream.range(1..=3) {
+            self.wait_for(1, 16);
+            let position = if self.stream.ratio(3, 4) { repeated } else { self.menu.draw_operation(&mut self.stream) };
+            let node = if self.stream.ratio(2, 3) { self.laggard.clone() } else { self.leader() };
+            let call = self.menu.call(position, &node, argument, &mut self.stream);
+            self.then(call);
+        }
+        self.then(Action::Heal {});
+        self.wait_for(1, 2);
     }
 
     fn pause_clients(&mut self, lasting: Nanos) {
