@@ -159,7 +159,7 @@ fn keeps_recovery<F: Facts>(original: &Plan<Declared<F>>, smaller: &Plan<Declare
         .is_none_or(|before| after.is_some_and(|it| it.steps == before.steps && it.other_faults <= before.other_faults))
 }
 
-/// The steps from the end of the faults, or else the clients' pause before a loss, to the operation that recovers from it.
+/// The steps that prepare a loss by ending the faults and pausing the clients, up to the operation that recovers.
 struct Recovery<'a> {
     /// Each comes with its delay after the step before.
     steps: Vec<(Option<Nanos>, &'a Action)>,

@@ -1,4 +1,4 @@
-//! The sections of a plan that describe its cluster: `nodes`, `release`, `settings`, and what the recording run has shown.
+//! The sections of a plan that describe its cluster, and what the recording run has shown.
 
 use std::marker::PhantomData;
 

@@ -47,7 +47,7 @@ pub struct Operator {
     /// The `argument` of the latest `admin` step, if it has one.
     argument: Option<u64>,
     /// Whether a table with `ends-rollback` has begun.
-    pub has_ended_rollback: bool,
+    has_ended_rollback: bool,
 }
 
 /// One execution of a task from the system file's `[admin.NAME]` tables: which task runs, and for which node.
@@ -95,6 +95,14 @@ struct SucceededStep {
 }
 
 impl Operator {
+    pub fn end_rollback(&mut self) {
+        self.has_ended_rollback = true;
+    }
+
+    pub fn has_ended_rollback(&self) -> bool {
+        self.has_ended_rollback
+    }
+
     /// Queues the plan step at `position`, such as an `admin` or a `check` step. It takes simulated time, so it waits
     /// until the run's script carries it out.
     pub fn enqueue(&mut self, position: usize) {

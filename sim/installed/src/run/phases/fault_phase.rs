@@ -16,7 +16,6 @@ use crate::{
     run::{
         components::{disks::PreparedDisks, operator::AdminInvocation, pairs::Activity},
         state::{NoEffect, Phase, Stop},
-        workloads::monitor,
         world::{
             World, outages,
             steps::begin_step,
@@ -135,7 +134,9 @@ fn execute_admin_step(
     for node in nodes.unwrap_or_default() {
         world.record_fact(node, Fact::AdminBegan { name: Text::from(table_name) });
         world.note_activity(Activity::Admin(table_index));
-        world.operator_mut().has_ended_rollback |= table.ends_rollback;
+        if table.ends_rollback {
+            world.operator_mut().end_rollback();
+        }
 
         let invocation = AdminInvocation {
             admin: table_index,
@@ -180,7 +181,10 @@ fn select_nodes(
     let table = &world.system().operator.admins[admin];
     let count = if table.is_command && !table.is_exclusive { candidates.len() } else { 1 };
     let (mut nodes, mut refusal) = (Vec::new(), None);
-    let allowed = monitor::allowed_nodes(world, &table.name)?;
+    let mut allowed = None;
+    for workload in world.workloads() {
+        allowed = allowed.or(workload.allowed_nodes(world, &table.name)?);
+    }
     for &named in &candidates[..count] {
         let node = allowed.as_deref().map_or(Ok(named), |allowed| allowed_target(world, table, named, allowed));
         let outcome = match node.and_then(|node| check_preconditions(world, table, node).map(|()| node)) {
@@ -195,7 +199,7 @@ fn select_nodes(
     Ok(refusal.filter(|_| nodes.is_empty()).map_or(Ok(nodes), Err))
 }
 
-/// Returns `node` if the monitor allows it. A random plan cannot know that, so it may get another node of the same kind.
+/// Returns `node` if the monitor allows it. A random plan cannot know that, so it may get a peer instead.
 fn allowed_target(world: &World<'_>, table: &Admin, node: usize, allowed: &[usize]) -> Result<usize, NoEffect> {
     let is_random =
         !knobs::is_hand_written(world.plan()) && world.system().named_scenario(&world.plan().scenario).is_none();

@@ -126,6 +126,15 @@ impl Workload for Monitor {
         }
     }
 
+    fn allowed_nodes(&self, world: &mut World<'_>, admin: &str) -> Result<Option<Vec<usize>>, Stop> {
+        if !is_restricted(world, admin) {
+            return Ok(None);
+        }
+        catch_up(world)?;
+        let names = world.state::<Running>().allowed.get(admin).into_iter().flatten();
+        Ok(Some(names.flat_map(|name| world.machines().resolve_name(name)).collect()))
+    }
+
     fn poll(&self, world: &mut World<'_>) -> Result<(), Stop> {
         let now_ns = world.now_ns();
         let is_due = world.find_state::<Running>().is_some_and(|running| now_ns >= running.next_batch_ns);
@@ -199,16 +208,6 @@ fn send_events(world: &mut World<'_>) -> Result<(), Stop> {
 
 fn is_restricted(world: &World<'_>, admin: &str) -> bool {
     world.system().operator.monitor.iter().flat_map(|monitor| &monitor.restricts).any(|name| name == admin)
-}
-
-/// Returns the machines for which an admin table may run now, or `None` if the monitor does not restrict it.
-pub fn allowed_nodes(world: &mut World<'_>, admin: &str) -> Result<Option<Vec<usize>>, Stop> {
-    if !is_restricted(world, admin) {
-        return Ok(None);
-    }
-    catch_up(world)?;
-    let names = world.state::<Running>().allowed.get(admin).into_iter().flatten();
-    Ok(Some(names.flat_map(|name| world.machines().resolve_name(name)).collect()))
 }
 
 /// Waits until the program has evaluated all events so far.

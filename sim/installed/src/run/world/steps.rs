@@ -422,7 +422,7 @@ fn switch_release(world: &mut World<'_>, node: usize, is_upgrade: bool) -> Resul
     if world.servers.wants_upgrade(node) == is_upgrade {
         return Err(NoEffect::SameRelease { machine: world.run.machine_name(node) });
     }
-    if !is_upgrade && world.operator.has_ended_rollback {
+    if !is_upgrade && world.operator.has_ended_rollback() {
         return Err(NoEffect::RollbackEnded);
     }
 

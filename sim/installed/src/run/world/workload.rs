@@ -46,6 +46,12 @@ pub trait Workload: Declared {
         Ok(false)
     }
 
+    /// Returns the machines for which an admin table may run now, or `None` if this workload does not restrict it. It
+    /// may advance simulated time.
+    fn allowed_nodes(&self, _world: &mut World<'_>, _admin: &str) -> Result<Option<Vec<usize>>, Stop> {
+        Ok(None)
+    }
+
     /// Describes what this workload's programs are currently doing, for the script and the other workloads. By default,
     /// the workload has checks, and changes data if it has clients.
     fn status(&self, _world: &World<'_>) -> Status {

@@ -144,7 +144,7 @@ fn own_clients_need_answers_beside_those_of_linearizable() {
     with(Server::SilentAfterRestart).test_command("run loss --seed 1", 1, "no client got an answer");
 }
 
-/// Two users with two kinds of requests. If `ignores_one`, the second kind gets no answer after the recording run's time.
+/// Two users with two kinds of requests. If `ignores_one`, the second kind gets no answer after 40 seconds.
 fn with_two_users(ignores_one: bool, has_invariant_for_each: bool) -> Cluster<Fact> {
     let user = move |env: Env<Fact>, me: Me| async move {
         let began = env.now();
