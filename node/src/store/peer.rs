@@ -432,7 +432,12 @@ impl Peer {
     }
 
     /// Applies a membership change to raft-rs.
-    pub fn on_conf_changed(&mut self, change: &raft::eraftpb::ConfChangeV2) {
+    pub fn on_conf_changed(&mut self, ctx: &PollContext, change: &raft::eraftpb::ConfChangeV2) {
+        // raft-rs already has the configuration of a waiting snapshot, which includes this change and later ones.
+        if self.has_snapshot_waiting() {
+            mark!(ctx.env.points, site::SNAPSHOT_OVERTAKES_A_CONF_CHANGE);
+            return;
+        }
         // raft-rs refuses the change here if it refused it when it was proposed.
         let _ = self.raw.apply_conf_change(change);
     }

@@ -161,6 +161,10 @@ failpoints::sites! {
         NEW_PEER_HIDES_A_TOMBSTONE: Mark = "new-peer-hides-a-tombstone";
         /// A snapshot replaces a region by a smaller one.
         SNAPSHOT_SHRINKS_A_REGION: Mark = "snapshot-shrinks-a-region";
+        /// Apply returns a membership change after raft-rs has accepted a later snapshot.
+        SNAPSHOT_OVERTAKES_A_CONF_CHANGE: Mark = "snapshot-overtakes-a-conf-change";
+        /// A peer closes in the poll in which it schedules a snapshot for the region worker.
+        PEER_CLOSES_AS_ITS_SNAPSHOT_STARTS: Mark = "peer-closes-as-its-snapshot-starts";
         /// A removed store starts as a release that cannot read its files, or that the placement driver refuses.
         REMOVED_STORE_CANNOT_READ_ITS_FILES: Mark = "removed-store-cannot-read-its-files";
 

@@ -189,8 +189,10 @@ impl RaftLoop {
 
     /// Lets the region worker apply a snapshot. The peer's state on disk is Applying.
     fn apply_snapshot(&mut self, id: RegionId, me: PeerId) {
-        let Some(peer) = self.peers.get(&id).filter(|peer| peer.me.id == me && peer.closing.is_none()) else { return };
+        let Some(peer) = self.peers.get(&id).filter(|peer| peer.me.id == me) else { return };
         let Some(applying) = peer.applying.clone() else { return };
+        // The peer may have closed since its request. Its removal then waits for the worker's answer.
+        mark!(self.ctx.env.points, site::PEER_CLOSES_AS_ITS_SNAPSHOT_STARTS, peer.closing.is_some());
         let region = (*peer.region).clone();
         let stored =
             RegionState { region: region.clone(), peer: peer.me, stage: Stage::Normal as i32, ..Default::default() };

@@ -88,7 +88,7 @@ impl RaftLoop {
         region: Region,
     ) {
         let peer = self.peers.get_mut(&id).expect("the caller has checked that it exists");
-        peer.on_conf_changed(change);
+        peer.on_conf_changed(&self.ctx, change);
         let removed = region.peer(peer.me.id).is_none();
         let region = Arc::new(region);
         let before = peer.region.clone();
