@@ -306,7 +306,7 @@ impl Recovery {
         for (store, plan) in plans {
             let reported =
                 self.reports.get(store).and_then(Option::as_ref).into_iter().flat_map(|report| &report.peers);
-            for report in reported.filter(|report| plan.tombstones.contains(&report.region.id)) {
+            for report in reported.filter(|report| plan.tombstones.iter().any(|gone| gone.peer == report.peer.id)) {
                 self.destroyed.entry(report.region.id).or_default().push(report.peer);
             }
         }

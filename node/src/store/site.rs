@@ -176,6 +176,8 @@ failpoints::sites! {
         REMOVED_VOTER_WAS_ADDED_LATE: Mark = "removed-voter-was-added-late";
         /// An unsafe recovery finds a force leader that an earlier one has left behind.
         FORCE_LEADER_OF_AN_EARLIER_RECOVERY: Mark = "force-leader-of-an-earlier-recovery";
+        /// A newer peer has replaced the one that an unsafe recovery wants to destroy.
+        STALE_PEER_WAS_REPLACED: Mark = "stale-peer-was-replaced";
         /// The region has changed, so a demotion was applied without effect.
         DEMOTION_HAD_NO_EFFECT: Mark = "demotion-had-no-effect";
         /// A force leader has several learners to remove and no voter to demote.

@@ -64,9 +64,9 @@ pub struct Plan {
     /// The peers to demote.
     #[prost(message, repeated, tag = "3")]
     pub demotes: Vec<Demote>,
-    /// The regions whose peer on this store has to be destroyed.
-    #[prost(uint64, repeated, tag = "4")]
-    pub tombstones: Vec<RegionId>,
+    /// The peers to destroy. A newer peer of the same region may have replaced one since the store's report.
+    #[prost(message, repeated, tag = "6")]
+    pub tombstones: Vec<Gone>,
     /// The empty regions to create. Each has one peer, on this store.
     #[prost(message, repeated, tag = "5")]
     pub creates: Vec<Region>,

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     pd::site,
     region::{Epoch, Peer, PeerId, Region, RegionId, StoreId},
-    wire::recovery::{Demote, ForceLeader, Plan},
+    wire::recovery::{Demote, ForceLeader, Gone, Plan},
 };
 
 /// The plans of one step, by store.
@@ -54,13 +54,17 @@ fn merges(survey: &Survey<'_>) -> Merges {
 pub(super) fn tombstone_learners(survey: &Survey<'_>) -> Result<Plans, Error> {
     let mut plans = Plans::new();
     for entry in leaderless_regions(survey) {
-        let (region, best) = entry?;
+        let (_, best) = entry?;
         mark!(survey.points, site::BEST_PEER_WAS_REMOVED, !best.is_member());
         if !survey.can_lead(&best) {
-            plans.entry(best.store).or_default().tombstones.push(region.id);
+            destroy(&mut plans, &best);
         }
     }
     Ok(plans)
+}
+
+fn destroy(plans: &mut Plans, peer: &ReportedPeer<'_>) {
+    plans.entry(peer.store).or_default().tombstones.push(Gone { region: peer.region().id, peer: peer.report.peer.id });
 }
 
 /// Makes the best peer of each leaderless region its force leader. `for_commit_merge` selects only
@@ -159,7 +163,7 @@ pub(super) fn demotions(survey: &Survey<'_>, destroyed: &Destroyed, with_orphans
             && !survey.is_pending_merge_source(peer);
         if blocks_a_gap {
             mark!(survey.points, site::REMOVED_PEER_COVERS_A_GAP);
-            plans.entry(peer.store).or_default().tombstones.push(region.id);
+            destroy(&mut plans, peer);
         } else if is_stuck && !survey.is_newest(peer) && !is_source {
             let is_same = |newest: &ReportedPeer<'_>| newest.region().id == region.id;
             mark!(survey.points, site::STALE_PEER_IS_NO_MEMBER, survey.newest.iter().any(is_same));
@@ -168,7 +172,7 @@ pub(super) fn demotions(survey: &Survey<'_>, destroyed: &Destroyed, with_orphans
                 newest.region().overlaps(region) && survey.peers[&newest.region().id].iter().any(is_bare)
             };
             mark!(survey.points, site::STALE_PEER_BLOCKS_A_SNAPSHOT, survey.newest.iter().any(waits));
-            plans.entry(peer.store).or_default().tombstones.push(region.id);
+            destroy(&mut plans, peer);
         }
     }
     plans

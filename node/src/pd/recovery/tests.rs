@@ -133,8 +133,8 @@ impl TestCluster {
     fn carry_out(&mut self, store: StoreId, plan: Plan) {
         let there: SortedVectorSet<PeerId> = self.peers.values().flatten().map(|peer| peer.peer.id).collect();
         let peers = self.peers.get_mut(&store).expect("a live store");
-        for region in plan.tombstones {
-            peers.retain(|peer| peer.region.id != region);
+        for gone in plan.tombstones {
+            peers.retain(|peer| (peer.region.id, peer.peer.id) != (gone.region, gone.peer));
         }
         for region in plan.creates {
             let report =

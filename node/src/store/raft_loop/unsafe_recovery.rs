@@ -91,9 +91,10 @@ impl RaftLoop {
 
     fn carry_out(&mut self, plan: Plan) -> Phase {
         let mut tombstones = SortedVectorMap::new();
-        for id in plan.tombstones {
-            if let Some(peer) = self.peers.get(&id) {
-                let me = peer.me.id;
+        for Gone { region: id, peer: me } in plan.tombstones {
+            let current = self.peers.get(&id).map(|peer| peer.me.id);
+            mark!(self.ctx.env.points, site::STALE_PEER_WAS_REPLACED, current.is_some_and(|current| current != me));
+            if current == Some(me) {
                 self.ctx.env.emit(Fact::PeerTombstoned { region: id, peer: me });
                 tombstones.insert(id, me);
                 self.start_destroy(id, "recovery");
