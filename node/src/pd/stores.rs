@@ -205,6 +205,10 @@ impl Stores {
         self.deleted.contains(&id)
     }
 
+    pub(super) fn deleted(&self) -> impl Iterator<Item = StoreId> {
+        self.deleted.iter().copied()
+    }
+
     /// Deletes a record. PD never accepts the id again.
     pub(super) fn delete(&mut self, id: StoreId) {
         self.entries.remove(&id);

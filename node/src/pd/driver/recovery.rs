@@ -50,10 +50,10 @@ impl Driver {
                 self.save_store(record);
             }
         }
-        // Regions may still have peers on stores that an earlier recovery gave up.
+        // Regions may still have peers on stores that an earlier recovery gave up, or whose records are deleted.
         let (failed, live): (Vec<_>, Vec<_>) =
             self.stores.all().partition(|(_, entry)| entry.state() == StoreState::Tombstone);
-        let failed: Vec<StoreId> = failed.into_iter().map(|(id, _)| id).collect();
+        let failed: Vec<StoreId> = failed.into_iter().map(|(id, _)| id).chain(self.stores.deleted()).collect();
         mark!(self.points, site::RECOVERY_AFTER_EARLIER_LOSSES, failed.len() > request.stores.len());
         let live = live.into_iter().map(|(id, entry)| (id, entry.is_tiflash()));
         self.recovery.begin(&failed, live, now, Duration::from_millis(request.timeout_ms));

@@ -242,13 +242,11 @@ impl<'a> Survey<'a> {
         !has_majority(region, |peer| self.is_lost(region.id, peer) || refuses(peer), false)
     }
 
-    /// Whether a region has a majority only for now: it has a lost peer, and a voter has a membership change in its log
-    /// that the next leader may commit.
+    /// Whether a region may have a majority only for now: a voter has a membership change in its log that the next
+    /// leader may commit. The change can remove a surviving voter, or add one on a failed store.
     pub(super) fn may_lose_a_majority(&self) -> bool {
         self.peers.values().flatten().filter(|reported| reported.report.pending.has_conf_change).any(|reported| {
-            let region = reported.region();
-            let has_lost_peer = region.peers.iter().any(|peer| self.is_lost(region.id, peer));
-            has_lost_peer && reported.can_campaign() && self.is_newest(reported) && self.can_elect(region, false)
+            reported.can_campaign() && self.is_newest(reported) && self.can_elect(reported.region(), false)
         })
     }
 
