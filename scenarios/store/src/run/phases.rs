@@ -115,7 +115,8 @@ pub(crate) async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
     let sim = cluster.sim();
     let operator = cluster.id(OPERATOR);
     cluster.record(operator, SimulatorEvent::ConvergeStarted {});
-    let deadline_ns = sim.true_ns() + cluster.plan().setup.converge_within.0;
+    let healed_ns = cluster.recorder().with_context(|context| context.health().healed_ns());
+    let deadline_ns = sim.true_ns().max(healed_ns.unwrap_or(0)) + cluster.plan().setup.converge_within.0;
     let mut reasons = Vec::new();
     if let Err(missing) = settle(cluster, deadline_ns).await {
         reasons = missing;

@@ -340,32 +340,18 @@ fn ends() -> Vec<Case> {
             second_loss(run);
             runs_out_of_time(run);
         }),
-        violates(check, "gave-up", "the store that is lost meanwhile has reported", |run| {
-            second_loss(run);
-            run.fact(0, Placement::RecoveryReportAccepted { store: 2, step: 1, peers: 1 });
+        passes(check, "a recovery waits in vain for a store that was lost before it began", |run| {
+            two_writes(run);
+            run.kill(2).simulator(2, SimulatorEvent::DiskWiped {});
+            stores_lost(run, &[1]);
             runs_out_of_time(run);
         }),
         violates(check, "gave-up", "the recovery after a second loss fails, too", |run| {
             second_loss(run);
             runs_out_of_time(run);
+            run.fact(0, Placement::RecoveryStoreFailed { store: 2 });
             recovery_begins(run, 4);
             stage(run, "exit-force-leader", 5, "the time limit has passed");
-        }),
-        passes(check, "a forgotten recovery is repeated without the store that was lost meanwhile", |run| {
-            second_loss(run);
-            run.fact(0, Placement::Started { stores: 3, regions: 1 });
-            recovery_begins(run, 3);
-            let cause = "the time limit has passed";
-            stage(run, "exit-force-leader", 4, cause);
-            stage(run, "failed", 5, cause);
-            run.fact(0, Placement::RecoveryEnded { outcome: "failed".into(), step: 5, cause: cause.into() });
-        }),
-        violates(check, "gave-up", "a forgotten recovery is repeated with the store that was lost meanwhile", |run| {
-            second_loss(run);
-            run.fact(0, Placement::Started { stores: 3, regions: 1 });
-            run.fact(0, Placement::RecoveryStoreFailed { store: 2 });
-            recovery_begins(run, 3);
-            stage(run, "exit-force-leader", 4, "the time limit has passed");
         }),
         violates(check, "not-ended", "the run ends before the recovery", |run| {
             recovery_begins(run, 1);
@@ -449,6 +435,14 @@ fn finished() -> Vec<Case> {
             stores_lost(run, &[1, 2]);
             run.changed(3, &alone("", "m"), "conf-change", 8);
             recovery_finishes(run);
+        }),
+        passes(check, "the last store is lost just before the recovery finishes", |run| {
+            recovers(run);
+            failed_peers_removed(run);
+            recovery_finishes(run);
+            recovery_begins(run, 10);
+            run.kill(3).simulator(3, SimulatorEvent::DiskWiped {});
+            run.fact(0, Placement::RecoveryEnded { outcome: "finished".into(), step: 11, cause: "".into() });
         }),
         violates(check, "names-a-failed-store", "a region gets a peer on a failed store again", |run| {
             recovers(run);
@@ -540,13 +534,11 @@ fn leaders() -> Vec<Case> {
             force_leader_entered(run);
             run.simulator(0, SimulatorEvent::Healed {}).wait_ms(11_000).committed(3, 7, 7);
         }),
-        violates("force-leader-commits", "commits-nothing", "the second loss takes only a learner", |run| {
-            second_loss(run);
-            let mut demoted = (*with_peers(&region(1, "", "", 1), 5, &[(11, 1), (12, 2), (13, 3)])).clone();
-            demoted.peers[1].role = node::region::Role::Learner as i32;
-            run.changed(3, &demoted.into(), "conf-change", 6);
-            force_leader_entered(run);
-            run.simulator(0, SimulatorEvent::Healed {}).wait_ms(11_000).committed(3, 7, 6);
+        passes("force-leader-commits", "a forgotten connection outlasts the other faults", |run| {
+            recovers(run);
+            run.simulator(3, SimulatorEvent::FaultInjected { kind: "forget".into() });
+            run.simulator(0, SimulatorEvent::Healed {}).wait_ms(22_000).committed(3, 7, 7);
+            run.fact(3, Fact::CommitForwarded { region: 1, peer: 13, term: 7, index: 7 });
         }),
         passes("force-leader-commits", "a force leader commits at once", |run| {
             two_writes(run);

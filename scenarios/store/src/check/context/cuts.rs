@@ -55,10 +55,8 @@ pub struct Cuts {
     failed_stores: SortedVectorSet<StoreId>,
     /// The processes of failed stores. They may still run, but their data does not count.
     failed_nodes: SortedVectorSet<NodeId>,
-    /// The stores that the last recovery counted on, and that have lost their disks since it began.
-    later_losses: SortedVectorSet<StoreId>,
-    /// Whether a recovery has begun and not ended. The placement driver may have forgotten it.
-    is_recovering: bool,
+    /// The stores that have lost their disks, and that no recovery has declared failed.
+    undeclared_losses: SortedVectorSet<StoreId>,
     had_force_leader: SortedVectorSet<RegionId>,
     /// The indexes of the entries that rolled back a merge, by source.
     rollbacks: SortedVectorSet<(RegionId, u64)>,
@@ -135,9 +133,10 @@ impl Cuts {
         self.failed_stores.contains(&store)
     }
 
-    /// The stores that were lost after the last recovery began. It waits for them in vain.
-    pub(crate) fn later_losses(&self) -> impl Iterator<Item = &StoreId> {
-        self.later_losses.iter()
+    /// Whether a store has lost its disk, and no recovery has declared it failed. A recovery counts on that store, so
+    /// it guarantees neither progress nor a result, whenever the loss happened. The next one must name the store.
+    pub(crate) fn has_undeclared_loss(&self) -> bool {
+        !self.undeclared_losses.is_empty()
     }
 
     /// Whether a region ever had a force leader.
@@ -213,6 +212,7 @@ impl Cuts {
             }
             Body::Node(Fact::Placement(placement::Fact::RecoveryStoreFailed { store })) => {
                 self.failed_stores.insert(*store);
+                self.undeclared_losses.remove(store);
                 if let Some(&node) = self.nodes.get(store) {
                     self.fail(node);
                 }
@@ -233,15 +233,11 @@ impl Cuts {
                 self.rollbacks.insert((*region, *index));
             }
             Body::Node(Fact::Recovery(fact)) => self.recovery(event.node, fact, reference, ops, points),
-            Body::Node(Fact::Placement(placement::Fact::RecoveryBegun { .. })) => {
-                // The operator repeats a forgotten request as it was, without the stores that were lost since.
-                let is_repeated = std::mem::replace(&mut self.is_recovering, true);
-                self.later_losses.retain(|store| is_repeated && !self.failed_stores.contains(store));
-            }
-            Body::Node(Fact::Placement(placement::Fact::RecoveryEnded { .. })) => self.is_recovering = false,
             Body::Simulator(SimulatorEvent::DiskWiped {}) => {
                 let stores = self.nodes.iter().filter(|(_, node)| **node == event.node).map(|(store, _)| *store);
-                self.later_losses.extend(stores.filter(|store| !self.failed_stores.contains(store)));
+                self.undeclared_losses.extend(stores.filter(|store| !self.failed_stores.contains(store)));
+                // The process may start a new store, which does not fail with the old one.
+                self.nodes.retain(|_, node| *node != event.node);
                 self.failed_nodes.remove(&event.node);
                 self.forget_data(event.node);
             }

@@ -39,6 +39,9 @@ pub struct Health {
     /// The longest delay of the plan. A call or a frame that has got it still waits after its fault has ended.
     lingering_ns: u64,
     hang_ns: u64,
+    /// When the last forgotten connection breaks.
+    silent_until_ns: u64,
+    healed_ns: Option<u64>,
     /// Whether each partition of the plan cuts both directions and puts every store on a side.
     has_clean_partitions: bool,
 }
@@ -73,11 +76,17 @@ impl Health {
             _ => true,
         };
         Self {
-            all: SortedVectorMap::new(),
             lingering_ns: actions().map(delay_ns).max().unwrap_or(0),
             hang_ns: HANG_TIMEOUTS * knobs::election_timeout(&plan.knobs).0,
             has_clean_partitions: actions().all(is_clean),
+            ..Self::default()
         }
+    }
+
+    /// When all faults have really ended. Delayed calls and forgotten connections outlast the event `Healed`, so this
+    /// may be in the future. `None` before that event.
+    pub fn healed_ns(&self) -> Option<u64> {
+        self.healed_ns
     }
 
     pub fn condition(&self, node: NodeId) -> Condition {
@@ -133,6 +142,7 @@ impl Health {
             }
             SimulatorEvent::FaultInjected { kind } => self.fault(node, kind.as_str(), now_ns),
             SimulatorEvent::Healed {} => {
+                self.healed_ns = Some(self.silent_until_ns.max(now_ns + self.lingering_ns));
                 let held: Vec<_> = self.all.iter().filter(|(_, it)| it.has_failpoint).map(|(node, _)| *node).collect();
                 held.into_iter().for_each(|node| self.change(node, now_ns, |faults| faults.has_failpoint = false));
             }
@@ -145,6 +155,9 @@ impl Health {
             return;
         }
         let (change, kind) = report.split_once(": ").unwrap_or(("", report));
+        if kind == "forget" {
+            self.silent_until_ns = now_ns + SILENCE.0;
+        }
         let (is_clean, hang_ns) = (self.has_clean_partitions, self.hang_ns);
         self.change(node, now_ns, |faults| {
             let count = match kind {

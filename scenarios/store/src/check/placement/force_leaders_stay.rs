@@ -3,17 +3,13 @@
 //! The placement driver may need several attempts until all regions that need a force leader have one. In the meantime,
 //! a force leader must not step down because of the plan. A force leader commits the entries that all surviving voters
 //! have. So it must soon commit its own first entry, regardless of what learners do.
-//!
-//! If another store is lost during the recovery, a region with a voter there must commit only in the next recovery.
-
-use std::sync::Arc;
 
 use failpoints::mark;
 use node::{
     fact::Fact,
     pd::fact,
-    region::{Peer, PeerId, Region, RegionId, Role},
-    store::fact::{raft, recovery, region},
+    region::{PeerId, RegionId},
+    store::fact::{raft, recovery},
 };
 use sorted_vector_map::SortedVectorMap;
 
@@ -98,10 +94,6 @@ impl Check<Store> for ForceLeadersStay {
 #[derive(Default)]
 struct ForceLeaderCommits {
     waiting: SortedVectorMap<(NodeId, RegionId), (PeerId, u64)>,
-    /// The members of each region, as each store knows them.
-    regions: SortedVectorMap<(NodeId, RegionId), Arc<Region>>,
-    /// A force leader needs every surviving voter, so its time begins when all faults have ended.
-    healed_ns: Option<u64>,
     judged: u64,
 }
 
@@ -120,26 +112,20 @@ impl Check<Store> for ForceLeaderCommits {
             Body::Node(Fact::Raft(raft::Fact::PeerClosed { region, .. })) => {
                 self.waiting.remove(&(event.node, *region));
             }
-            Body::Node(Fact::Region(region::Fact::Changed { region, .. })) => {
-                self.regions.insert((event.node, region.id), region.clone());
-            }
-            Body::Simulator(SimulatorEvent::Healed {}) => self.healed_ns = Some(event.time_ns),
             Body::Simulator(SimulatorEvent::ProcessExited { .. }) => {
                 self.waiting.retain(|(node, _), _| *node != event.node)
             }
             _ => {}
         }
-        for store in context.cuts().later_losses() {
-            let is_lost_voter = |peer: &Peer| peer.store == *store && peer.role() != Role::Learner;
-            let has_voter_there = |region: &Arc<Region>| region.peers.iter().any(is_lost_voter);
-            self.waiting.retain(|leader, _| !self.regions.get(leader).is_some_and(has_voter_there));
+        if context.cuts().has_undeclared_loss() {
+            self.waiting.clear();
         }
         if self.waiting.is_empty() {
             return Ok(());
         }
         let timeout_ns = context.knobs().map_or(0, |all| knobs::election_timeout(all).0);
         let bound_ns = BOUND_NS.max(BOUND_TIMEOUTS * timeout_ns);
-        let Some(healed_ns) = self.healed_ns else {
+        let Some(healed_ns) = context.health().healed_ns() else {
             let waits = |(_, since): &(PeerId, u64)| event.time_ns.saturating_sub(*since) > bound_ns;
             mark!(context.marks(), site::FORCE_LEADER_IS_CUT_OFF, self.waiting.values().any(waits));
             return Ok(());
