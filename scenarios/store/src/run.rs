@@ -23,6 +23,7 @@ pub fn run(plan: &Plan, options: &RunOptions) -> Outcome {
         limit: phases::BOOT_LIMIT
             + setup.workload.lasting.duration()
             + setup.converge_within.duration()
+            + phases::housekeeping_time(&plan.knobs).duration()
             + deadlines::longest_limit(&plan.knobs),
     };
     let mut outcome = sim_env::run(plan, options, &config, |run| {

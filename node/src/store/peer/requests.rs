@@ -415,7 +415,7 @@ impl Peer {
     /// Proposes a log compaction if it would drop enough entries: those that all followers have, or
     /// more if the log is too long.
     pub fn collect_log(&mut self, ctx: &mut PollContext) {
-        if !self.is_leader() || self.is_hibernated() || self.admin.is_some() || self.closing.is_some() {
+        if !self.is_leader() || self.admin.is_some() || self.closing.is_some() {
             return;
         }
         let (first, applied) = (self.log().truncated().0, self.state.applied_index);
@@ -431,6 +431,7 @@ impl Peer {
             return;
         }
         if let Some(term) = self.log().term_of(index) {
+            self.wake(ctx, "compact-log");
             self.admin(ctx, "compact-log", Body::CompactLog(CompactLog { index, term }), Responder::none());
         }
     }

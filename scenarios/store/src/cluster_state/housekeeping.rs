@@ -41,14 +41,12 @@ pub struct Goals {
     pub balances_leaders: bool,
     /// Whether the engines delete obsolete files at once.
     pub deletes_files: bool,
-    /// Whether stores look for dead segments of their raft logs soon.
-    pub purges_logs: bool,
-    /// The most applied entries that a raft log keeps, if leaders cut it soon.
-    pub log_entries_max: Option<u64>,
-    /// Whether idle regions hibernate soon.
+    /// The most applied entries that a leader's raft log keeps.
+    pub log_entries_max: u64,
+    /// Whether idle regions hibernate.
     pub hibernates: bool,
-    /// The time in which each store looks for old snapshots at least once, if it is short.
-    pub collects_within_ns: Option<u64>,
+    /// The time in which each store looks for old snapshots at least once.
+    pub collects_within_ns: u64,
 }
 
 /// The state of all housekeeping, as events tell it.
@@ -264,9 +262,7 @@ impl ClusterState {
         left.extend(self.abandoned_data());
         left.extend(self.abandoned_logs());
         left.extend(self.idle_work(&regions, goals));
-        if let Some(most) = goals.log_entries_max {
-            left.extend(self.long_logs(&regions, most));
-        }
+        left.extend(self.long_logs(&regions, goals.log_entries_max));
         if goals.balances_regions {
             left.extend(self.uneven("replicas", &regions, |region, store| region.peer_on(store).is_some()));
         }
@@ -282,7 +278,7 @@ impl ClusterState {
         let mut left = Vec::new();
         for (node, files) in &self.housekeeping.dead_files {
             let name = &self.names[usize::from(*node)];
-            if let Some(number) = files.segment().filter(|_| goals.purges_logs) {
+            if let Some(number) = files.segment() {
                 left.push(format!("dead segment left: {name} keeps segment {number} of its raft log"));
             }
             if let Some(path) = files.engine_file().filter(|_| goals.deletes_files) {
@@ -329,8 +325,7 @@ impl ClusterState {
         for (node, last_ns) in &self.housekeeping.collected_ns {
             let process = &self.processes[usize::from(*node)];
             let waited_ns = self.housekeeping.now_ns - last_ns;
-            if process.is_up && process.store.is_some() && goals.collects_within_ns.is_some_and(|most| waited_ns > most)
-            {
+            if process.is_up && process.store.is_some() && waited_ns > goals.collects_within_ns {
                 let name = &self.names[usize::from(*node)];
                 left.push(format!(
                     "old snapshots stay: {name} has not looked for them for {} ms",

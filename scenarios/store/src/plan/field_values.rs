@@ -78,6 +78,7 @@ const WAKE_UPS: &[&str] = &[
     "request",
     "split",
     "safe-point",
+    "compact-log",
     "recovery",
     "operator",
     "outdated",

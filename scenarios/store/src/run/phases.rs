@@ -38,9 +38,6 @@ const WORK: Duration = Duration::from_secs(1);
 /// How long an operation may take without the network and the disks.
 const SERVED_WITHIN: Duration = Duration::from_millis(8);
 
-/// How often leaders have to look at their raft logs, so that the run waits for it.
-const CUT_SOON: Duration = Duration::from_secs(1);
-
 /// The entries that every log may keep, because followers and the cut itself need them.
 const LOG_ENTRIES_LEFT: u64 = 4;
 
@@ -189,6 +186,7 @@ async fn keep_house(
         matches!(&step.action, Action::General(General::Failpoint { site, action, .. })
             if site.as_str() == node::engine::site::BEFORE_REMOVE.name() && action.as_str().contains("return"))
     };
+    let deadline_ns = deadline_ns.max(cluster.sim().true_ns() + housekeeping_time(knobs).0);
     let mut goals = Goals {
         safe_point_above: 0,
         collectable_above: safe_point_goal(cluster),
@@ -197,10 +195,9 @@ async fn keep_house(
         balances_regions: knobs.get(knobs::PD_BALANCE_REGIONS),
         balances_leaders: knobs.get(knobs::PD_BALANCE_LEADERS),
         deletes_files: !cluster.plan().steps.iter().any(stays),
-        purges_logs: knobs.get(knobs::RAFT_LOG_PURGE_TICK).duration() <= CUT_SOON,
-        log_entries_max: log_entries_max(knobs),
-        hibernates: hibernates_soon(knobs),
-        collects_within_ns: collects_within(knobs),
+        log_entries_max: log_cut_threshold(knobs) + LOG_ENTRIES_LEFT,
+        hibernates: knobs.get(knobs::RAFT_HIBERNATE),
+        collects_within_ns: 3 * knobs.get(knobs::SNAPSHOT_GC_TICK).0 + Nanos::secs(2).0,
     };
     loop {
         goals.safe_point_above = safe_point_goal(cluster);
@@ -220,22 +217,11 @@ async fn keep_house(
     }
 }
 
-/// Leaders cut a log that has more entries than this, if they wake up for it and do it soon.
-fn log_entries_max(knobs: &Knobs) -> Option<u64> {
-    let is_soon = knobs.get(knobs::RAFT_LOG_GC_TICK).duration() <= CUT_SOON && !knobs.get(knobs::RAFT_HIBERNATE);
-    is_soon.then(|| log_cut_threshold(knobs) + LOG_ENTRIES_LEFT)
-}
-
-/// Whether an idle region hibernates within a second.
-fn hibernates_soon(knobs: &Knobs) -> bool {
-    let ticks = HIBERNATE_TICKS + knobs.get(knobs::RAFT_HEARTBEAT_TICKS);
-    knobs.get(knobs::RAFT_HIBERNATE) && knobs.get(knobs::RAFT_TICK).0 * ticks <= 1_000_000_000
-}
-
-/// The time in which each store looks for old snapshots, if it does so often.
-fn collects_within(knobs: &Knobs) -> Option<u64> {
-    let tick = knobs.get(knobs::SNAPSHOT_GC_TICK);
-    (tick <= Nanos::secs(1)).then_some(tick.0 * 3 + 2_000_000_000)
+/// The time that housekeeping gets even after the plan's deadline. A leader cuts its log at one timer, and stores then
+/// purge the segments and let the region hibernate at others. The factor leaves room for a missed round.
+pub(super) fn housekeeping_time(knobs: &Knobs) -> Nanos {
+    let idle_ns = knobs.get(knobs::RAFT_TICK).0 * (HIBERNATE_TICKS + knobs.get(knobs::RAFT_HEARTBEAT_TICKS));
+    Nanos(2 * (knobs.get(knobs::RAFT_LOG_GC_TICK).0 + knobs.get(knobs::RAFT_LOG_PURGE_TICK).0 + idle_ns))
 }
 
 /// The safe point follows the newest timestamp and the clock of the placement driver, whichever is
