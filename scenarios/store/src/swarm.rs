@@ -103,6 +103,7 @@ fn long_plan(seed: u64) -> Plan {
     if let Some(theme) = theme {
         theme.tune(&mut builder.plan.knobs, root);
     }
+    knobs::allow_moves(&mut builder.plan.knobs);
     let mut age = builder.stream("age");
     let is_aged = theme.is_none() && age.ratio(1, 3);
     if is_aged {

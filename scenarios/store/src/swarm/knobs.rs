@@ -51,6 +51,14 @@ pub(super) fn draw(builder: &PlanBuilder) -> Knobs {
     draw.knobs
 }
 
+/// Gives an operator the time to move a replica, if the load has to become even. A move takes about 20 syncs in a row.
+pub(super) fn allow_moves(all: &mut Knobs) {
+    let move_time = Nanos(25 * (all.get(knobs::DISK_SYNC).most.0 + all.get(knobs::NET_DELAY).most.0));
+    if all.get(knobs::PD_BALANCE_REGIONS) && all.get(knobs::PD_OPERATOR_TIMEOUT) < move_time {
+        all.set(knobs::PD_OPERATOR_TIMEOUT, move_time);
+    }
+}
+
 fn ms(stream: &mut Stream, least: u64, most: u64) -> Nanos {
     Nanos::millis(stream.range(least..=most))
 }
