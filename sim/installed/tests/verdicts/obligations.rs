@@ -94,6 +94,18 @@ fn a_default_run_proves_nothing_if_something_that_the_file_names_never_ran() {
 }
 
 #[test]
+#[ignore = "slow: it needs 400 runs"]
+fn a_campaign_proves_nothing_if_the_system_refuses_every_call_of_an_admin_table() {
+    let system = |command: &str| {
+        let admin = format!("[admin.inspect]\ncommand = '{command}'\nmay-refuse = true\n");
+        Folder::new(&format!("[node.db]\ncommand = 'exec sleep 1d'\nready = 'true'\n{admin}{RUN}['kill']"))
+    };
+    let campaign = "run system.toml inspect --seeds 1..200";
+    expect(system("true").line(campaign), 0, &[Met(&["admin", "inspect"])]);
+    expect(system("false").line(campaign), 3, &[Doubt("never-met"), Unmet(&["admin", "inspect"], &[])]);
+}
+
+#[test]
 fn a_default_run_proves_nothing_if_a_dump_was_never_compared() {
     let system =
         |operations: &str| format!("{SERVER}[client]\n{operations}dump = '/here/keeper dump $NODE'\n{RUN}['kill']");

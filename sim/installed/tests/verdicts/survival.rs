@@ -115,7 +115,8 @@ fn a_crash_must_leave_all_of_an_operation_or_nothing() {
     folder.expect(&in_two("halves"), &at_write, 1, Fingerprint("survives/half-done/other: weight"));
     folder.expect(&in_two(""), &at_write, 0, Checked("survives"));
     let excused = system("halves", "").replace("[run]", "not-atomic = 'put *=* *=*'\n[run]");
-    folder.expect(&excused, &at_write, 0, Excuse(&["not-atomic"]));
+    // The only comparison is excused, so the plan neither fails nor passes.
+    folder.expect(&excused, &at_write, 3, Excuse(&["not-atomic"]));
     // An operation that was acknowledged before the crash must stay, whether it is atomic or not.
     let late = interrupted("fact = 'file-written', nth = 9").replace("size=? ", "colour=blue ");
     folder.expect(
@@ -146,7 +147,7 @@ fn deadlines_ignored_lines_and_admin_tables_excuse_only_their_own_lines() {
     );
     let changing = system("compact restart", "").replace("compact $NODE'", "compact $NODE'\nchanges-state = true");
     let compact = format!("{APPLY}, {{ after = 1, do = 'admin', name = 'compact' }}");
-    folder.expect(&changing, &compact, 0, Excuse(&["changed-state", "compact"]));
+    folder.expect(&changing, &compact, 3, Excuse(&["changed-state", "compact"]));
     let then = "{ after = 2, do = 'read-state' }, { after = 3, do = 'restart', node = 'db' }";
     folder.expect(
         &changing,
