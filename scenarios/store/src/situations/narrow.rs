@@ -51,16 +51,21 @@ pub fn narrow_fault(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup>
 /// A filter for the messages to or from a store.
 pub fn filter(focus: &Focus<'_>, node: &Node, key: &Key, lasting: Nanos, stream: &mut Stream) -> Action {
     let message = if stream.ratio(1, 2) { one_of(stream, &USUAL_MESSAGES) } else { one_of(stream, MessageKind::ALL) };
-    let action = match one_of(stream, FilterAction::ALL) {
-        // A snapshot has a connection of its own, which repeats nothing.
-        FilterAction::Duplicate if message == MessageKind::Snapshot => FilterAction::Hold,
-        action => action,
-    };
+    let action = filter_action(FilterAction::ALL, message, stream);
     let other = stream.pick(&focus.others(node)).cloned().filter(|_| stream.ratio(1, 4));
     let (from, to) = if stream.ratio(2, 3) { (other, Some(node.clone())) } else { (Some(node.clone()), other) };
     let delay = (action == FilterAction::Delay).then(|| any_duration(stream));
     let (key, count) = (stream.ratio(3, 4).then(|| key.clone()), stream.ratio(1, 5).then(|| stream.range(1..=3)));
     Action::Filter { action, message, key, from, to, delay, count, lasting: Some(lasting) }
+}
+
+/// Draws one of `actions` for a kind of message.
+pub fn filter_action(actions: &[FilterAction], message: MessageKind, stream: &mut Stream) -> FilterAction {
+    match one_of(stream, actions) {
+        // A snapshot has a connection of its own, which repeats nothing.
+        FilterAction::Duplicate if message == MessageKind::Snapshot => FilterAction::Hold,
+        action => action,
+    }
 }
 
 fn hold(focus: &Focus<'_>, node: &Node, lasting: Nanos, stream: &mut Stream) -> Action {

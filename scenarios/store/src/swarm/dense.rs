@@ -133,9 +133,6 @@ impl<'a> DensePlan<'a> {
     fn add_round(&mut self, count: std::ops::RangeInclusive<u64>) {
         self.choose_victim();
         self.choose_keys();
-        if !self.change.takes_a_store() && self.stream.ratio(1, 12) {
-            self.cut_off_placement();
-        }
         if self.stream.ratio(1, 2) {
             return self.add_operations(count);
         }

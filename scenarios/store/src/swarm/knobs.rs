@@ -97,7 +97,7 @@ fn raft_and_clients(draw: &mut KnobDraw) {
 
 /// The limits are small enough for a held task or a slow disk to fill the queues, but not for the workload alone.
 fn queues(draw: &mut KnobDraw) {
-    draw.one_in(8, knobs::QUEUE_MAILBOX, |stream| one_of(stream, &[8, 32, 128]));
+    draw.one_in(8, knobs::QUEUE_MAILBOX, |stream| one_of(stream, &[32, 128]));
     draw.one_in(8, knobs::QUEUE_REQUESTS, |stream| one_of(stream, &[8, 32]));
     draw.one_in(8, knobs::QUEUE_APPLY, |stream| one_of(stream, &[8, 32]));
     draw.one_in(8, knobs::QUEUE_LOG, |stream| one_of(stream, &[8, 32]));

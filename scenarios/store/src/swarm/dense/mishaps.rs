@@ -9,12 +9,14 @@ use super::{
 use crate::{
     Store,
     plan::{
-        Action, Cluster, DiskFault, FilterAction, General, MessageKind, Nanos, Node, On, SignedNanos, Task,
-        builder::{failpoint, one_of, partition, restart},
+        Action, Cluster, DiskFault, Endpoint, FilterAction, General, MessageKind, Nanos, Node, On, Ratio, Sides,
+        SignedNanos, Task,
+        builder::{failpoint, one_of, restart},
     },
     situations::{
         failpoints::POINTS_ONLY_WAIT,
         faults::FILES,
+        narrow::filter_action,
         step_group::{Start, StepGroup, keep, one},
     },
 };
@@ -121,15 +123,6 @@ impl DensePlan<'_> {
         }
     }
 
-    /// Cuts some stores off from the placement driver for seconds. Clients still reach it.
-    pub(super) fn cut_off_placement(&mut self) {
-        let one = one_of(&mut self.stream, &[self.victim.clone(), self.stores[self.stores.len() - 1].clone()]);
-        let stores = if self.stream.ratio(1, 3) { self.stores.clone() } else { vec![one] };
-        let lasting = self.time(1_000, 10_000);
-        self.add(partition(&stores, &[Node::new(Cluster::PD)], Some(lasting)));
-        self.add_group(vec![(lasting, General::Note {}.into())].into());
-    }
-
     fn add_hold(&mut self, places: &Places) {
         let most_ms = one_of(&mut self.stream, &[2_000, 2_000, 2_000, 5_000]);
         let lasting = self.time(150, most_ms);
@@ -161,11 +154,7 @@ impl DensePlan<'_> {
     fn filter(&mut self, places: &Places) -> Action {
         use FilterAction::{Delay, Drop, Duplicate, Hold};
         let message = self.own_or_common(places.messages, COMMON.messages);
-        let action = match one_of(&mut self.stream, &[Drop, Drop, Drop, Drop, Hold, Hold, Delay, Duplicate]) {
-            // A snapshot has a connection of its own, which repeats nothing.
-            Duplicate if message == MessageKind::Snapshot => Hold,
-            action => action,
-        };
+        let action = filter_action(&[Drop, Drop, Drop, Drop, Hold, Hold, Delay, Duplicate], message, &mut self.stream);
         let key = one_of(&mut self.stream, &[Some(0), Some(0), Some(0), Some(1), Some(1), None]);
         let key = key.map(|side: usize| self.keys[side].clone());
         let node = Some(if self.stream.ratio(4, 5) { self.victim.clone() } else { self.any_store() });
@@ -208,11 +197,12 @@ impl DensePlan<'_> {
         let node = match self.stream.below(8) {
             0 => Node::new(Cluster::PD),
             1 | 2 => self.victim.clone(),
+            3 if self.cluster().tiflash > 0 => Cluster::tiflash(1),
             _ => reporter.clone(),
         };
         let is_timed = node != reporter && self.stream.ratio(2, 3);
         let (keep, lasting) = (keep(&mut self.stream), Some(time));
-        let fault = match self.stream.below(14) {
+        let fault = match self.stream.below(17) {
             0 if node != reporter => {
                 let steps =
                     vec![(Nanos::ZERO, General::Stop { node: node.clone() }.into()), (time, restart(&node, None))];
@@ -244,7 +234,11 @@ impl DensePlan<'_> {
                 let path = self.stream.ratio(2, 3).then(|| one_of(&mut self.stream, &FILES).to_owned());
                 General::DiskFault { node, kind, path, count, delay: None, lasting: Some(Nanos::secs(1)) }
             }
-            _ if self.stream.ratio(1, 8) => General::Forget { node, with: None },
+            11..14 => match self.link_fault(&node, time) {
+                Some(fault) => fault,
+                None => return,
+            },
+            _ if self.stream.ratio(1, 6) => General::Forget { node, with: None },
             _ => General::Reset { node, with: None },
         };
         if is_timed {
@@ -255,6 +249,24 @@ impl DensePlan<'_> {
         let wait = if self.stream.ratio(2, 3) { Nanos::ZERO } else { self.time(1, 300) };
         let then = vec![(self.event(places, within), vec![(wait, fault.into())])];
         self.add_group(StepGroup { steps: Vec::new(), then });
+    }
+
+    /// Returns a fault of the link between a process and another one, unless the draw gives the same process.
+    fn link_fault(&mut self, node: &Node, time: Nanos) -> Option<General> {
+        let other = if self.stream.ratio(1, 3) { Node::new(Cluster::PD) } else { self.any_store() };
+        let mut ends = [node, &other].map(Endpoint::from);
+        self.stream.shuffle(&mut ends);
+        let ([from, to], lasting) = (ends, Some(time));
+        let fault = match self.stream.below(4) {
+            0 => General::Cut { from, to, lasting },
+            1 => General::SlowLink { from, to, delay: self.time(5, 400), lasting },
+            2 => {
+                let share = Ratio::percent(30);
+                General::Lossy { from, to, drop: share, duplicate: share, reorder: share, lasting }
+            }
+            _ => General::Partition { sides: Sides(vec![vec![from], vec![to]]), symmetric: true, lasting },
+        };
+        (*node != other).then_some(fault)
     }
 
     fn add_on_event(&mut self, places: &Places, within: Nanos, action: Action) {
