@@ -442,15 +442,16 @@ async fn check_admission(env: &Env, pd: &pd::Client, options: &Options) -> Resul
     }
 }
 
-/// Fails as a retired store does, if the store has data although the cluster has no member at its address.
+/// Fails as a retired store does, if the store has data although the cluster has removed the store at its address.
 async fn check_membership(env: &Env, pd: &pd::Client, address: &str) -> Result<(), Error> {
     if !matches!(env.disk.stat("engine").await, Ok(Some(_))) {
         return Ok(());
     }
-    let stores = retry(env, || pd.all_stores()).await?;
-    let is_member =
-        |store: &placement::Store| store.address == address && store.state != placement::StoreState::Tombstone as i32;
-    if stores.is_empty() || stores.iter().any(is_member) {
+    let list = retry(env, || pd.store_list()).await?;
+    let mut records = list.stores.iter().filter(|store| store.address == address).peekable();
+    // A new store has data before it has a record. A deleted record leaves no address, so both then look alike.
+    let is_new = records.peek().is_none() && !list.has_deleted;
+    if is_new || records.any(|store| store.state != placement::StoreState::Tombstone as i32) {
         return Ok(());
     }
     mark!(env.points, site::REMOVED_STORE_CANNOT_READ_ITS_FILES);

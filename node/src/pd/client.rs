@@ -225,7 +225,11 @@ impl Client {
 
     /// Returns the records of all stores in the order of their ids, with tombstones.
     pub async fn all_stores(&self) -> Result<Vec<Store>, Error> {
-        answer!(self, Ask::AllStores(Nothing {}), "all-stores", Answer::Stores(stores) => stores.stores)
+        Ok(self.store_list().await?.stores)
+    }
+
+    pub(crate) async fn store_list(&self) -> Result<crate::wire::placement::Stores, Error> {
+        answer!(self, Ask::AllStores(Nothing {}), "all-stores", Answer::Stores(stores) => stores)
     }
 
     /// Sends the heartbeat of a store. Returns the safe point and the store's plan in an unsafe

@@ -202,7 +202,7 @@ impl Driver {
             Ask::GetStore(request) => self.stores.get(request.id).map(|entry| Answer::Store(entry.record.clone())),
             Ask::AllStores(_) => {
                 let stores = self.stores.all().map(|(_, entry)| entry.record.clone()).collect();
-                Ok(Answer::Stores(StoreList { stores }))
+                Ok(Answer::Stores(StoreList { stores, has_deleted: self.stores.deleted().next().is_some() }))
             }
             Ask::StoreHeartbeat(mut heartbeat) => {
                 let (store, report) = (heartbeat.store, heartbeat.report.take());

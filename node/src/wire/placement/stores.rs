@@ -101,6 +101,9 @@ pub struct StoreHeartbeat {
 pub struct Stores {
     #[prost(message, repeated, tag = "1")]
     pub stores: Vec<Store>,
+    /// Whether the record of a tombstone was ever deleted.
+    #[prost(bool, tag = "2")]
+    pub has_deleted: bool,
 }
 
 /// Takes a store out of service.
