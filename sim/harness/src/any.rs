@@ -7,11 +7,13 @@
 //! | module | contents |
 //! |---|---|
 //! | `plan` | a type-erased plan |
+//! | `generator` | generates the plans of a Rust system, also in a worker |
 //! | `systems` | the systems in this binary, and which of them a plan file belongs to |
 //! | `backend` | the trait through which commands run plans and query system files |
 //! | `typed` | the operations that need a system's concrete types, such as parsing and shrinking |
 
 mod backend;
+mod generator;
 mod plan;
 mod systems;
 mod typed;
@@ -21,6 +23,7 @@ use std::{marker::PhantomData, time::Duration};
 use self::{backend::WithoutSystemFile, typed::TypedOperations};
 pub use self::{
     backend::{Aim, AnyPlanner, Backend, CutPlan, Depth, Diagnosis, RunVariant, Search, StrongerPlan, Suspect, handle},
+    generator::Generator,
     plan::{AnyPlan, AnyUnplanned, PlanningResult},
 };
 pub(crate) use self::{systems::Systems, typed::CheckedFile};

@@ -7,6 +7,9 @@
 //! repeat a sample of the passing runs, as a spot check for determinism. If a run skips the trace hash to save time and
 //! then fails, the pool repeats it twice with hashing, so that there are two hashes to compare.
 //!
+//! A search runs the seeds of a Rust system in `batches`, which share a process. Their failures and spot checks repeat
+//! in a fresh one.
+//!
 //! A search (`run`, `test` or `fuzz`) does not repeat a violation that it will not keep. If it is interrupted while it
 //! repeats one, the first result stands and is marked as unconfirmed.
 //!
@@ -21,6 +24,7 @@
 
 pub mod activity;
 pub mod auxiliary_runs;
+mod batches;
 pub(crate) mod capacity;
 pub mod disks;
 pub mod interrupt;
@@ -46,11 +50,12 @@ use signal_hook::consts::SIGKILL;
 
 pub(crate) use self::process::Worker;
 use self::{
+    batches::Batches,
     disks::StateFile,
     repetition::{have_same_verdict, reconcile, reconcile_with_hashed},
 };
 use crate::{
-    any::{AnyPlan, AnySystem, CutPlan},
+    any::{AnyPlan, AnySystem, CutPlan, Generator},
     outcome::Outcome,
     plan::Nanos,
     pool::worker::{Job, Reply},
@@ -131,6 +136,17 @@ pub struct Pool {
 /// Tells the pool whether a search will keep a violation, given its first run. The pool's threads call it.
 pub type WillKeep<'a> = &'a (dyn Fn(&FinishedJob) -> bool + Sync);
 
+/// The jobs of a search for failures, by their numbers.
+pub(crate) struct Search<'a> {
+    pub job: &'a (dyn Fn(u64) -> Job + Sync),
+    /// Whether the jobs skip the trace hash. They have no other options.
+    pub without_hash: bool,
+    /// Returns a generator with which a worker gets the plans of the jobs, if there is one.
+    pub generator: &'a (dyn Fn() -> Option<Generator> + Sync),
+    pub scenario_and_seed: &'a (dyn Fn(u64) -> (&'static str, u64) + Sync),
+    pub will_keep: WillKeep<'a>,
+}
+
 /// The result of one job in the pool, after any repetition that checked whether it reproduces.
 #[derive(Debug)]
 pub struct FinishedJob {
@@ -193,13 +209,16 @@ impl FinishedJob {
     }
 }
 
-/// A job's result on its way from a pool thread to the thread that called [`Pool::run`].
+/// Results on their way from a pool thread to the thread that called [`Pool::run`].
 struct Delivery {
-    /// The finished job, or the error that prevented a worker from starting.
-    result: std::io::Result<FinishedJob>,
-    /// Never sends anything. Dropping it tells the pool thread that the result was handled.
+    /// The finished jobs, or the error that prevented a worker from starting.
+    results: std::io::Result<Vec<FinishedJob>>,
+    /// Never sends anything. Dropping it tells the pool thread that the results were handled.
     handled: mpsc::Sender<()>,
 }
+
+/// Passes results to the calling thread, and returns whether that still takes any.
+type Deliver<'a> = &'a dyn Fn(std::io::Result<Vec<FinishedJob>>) -> bool;
 
 impl Pool {
     /// Returns a pool that runs each plan once. Without a `run_timeout`, that of the system applies.
@@ -246,86 +265,127 @@ impl Pool {
         mut jobs: impl Iterator<Item = Job> + Send,
         mut on_done: impl FnMut(FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
-        self.run_dyn(&mut jobs, None, &mut on_done)
+        self.run_dyn(&mut jobs, &mut on_done)
+    }
+
+    /// Has no type parameters, so that it is compiled only once.
+    fn run_dyn(
+        &self,
+        jobs: &mut (dyn Iterator<Item = Job> + Send),
+        on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
+    ) -> std::io::Result<()> {
+        let jobs = Mutex::new(jobs);
+        self.on_threads(on_done, &|worker, deliver, stop| {
+            while !self.should_stop(stop) {
+                let Some(job) = jobs.lock().unwrap_or_else(PoisonError::into_inner).next() else { break };
+                if !deliver(self.run_job(worker, &job, None, stop).map(Vec::from_iter)) {
+                    break;
+                }
+            }
+        })
     }
 
     /// Runs the jobs of a search for failures. Unlike [`Pool::run`], it repeats only the violations that the caller
     /// will keep, and delivers a violation even if its second run is interrupted.
-    pub fn search(
+    pub(crate) fn search(
         &self,
-        mut jobs: impl Iterator<Item = Job> + Send,
-        will_keep: WillKeep<'_>,
-        mut on_done: impl FnMut(FinishedJob) -> ControlFlow<()>,
-    ) -> std::io::Result<()> {
-        self.run_dyn(&mut jobs, Some(will_keep), &mut on_done)
-    }
-
-    /// Implements [`Pool::run`]: starts one thread per worker process, and passes their results to `on_done`. It has no
-    /// type parameters, so that the code for threads and channels is compiled only once.
-    fn run_dyn(
-        &self,
-        jobs: &mut (dyn Iterator<Item = Job> + Send),
-        search: Option<WillKeep<'_>>,
+        numbers: &mut (dyn Iterator<Item = u64> + Send),
+        search: &Search<'_>,
         on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
-        let jobs = &Mutex::new(jobs);
+        let numbers = Mutex::new(numbers);
+        self.on_threads(on_done, &|worker, deliver, stop| {
+            let mut batches = Batches::new(self, search);
+            'search: while !self.should_stop(stop) {
+                let batch =
+                    Vec::from_iter((&mut **numbers.lock().unwrap_or_else(PoisonError::into_inner)).take(batches.size));
+                if batch.is_empty() {
+                    break;
+                }
+                let (mut outcomes, mut finished) = (batches.run(&batch, stop).into_iter(), Vec::new());
+                for number in batch {
+                    let done = match outcomes.next().map(|result| FinishedJob::new(number, result, String::new())) {
+                        Some(done) if !is_failure(done.result.verdict.class) && !self.is_spot_checked(number) => {
+                            finished.push(done);
+                            continue;
+                        }
+                        // A run in a fork may take long, so earlier results must not wait for it.
+                        _ if !deliver(Ok(std::mem::take(&mut finished))) => break 'search,
+                        Some(done) => self.repeat_restored(worker, done, search, stop),
+                        None if self.should_stop(stop) => break 'search,
+                        None => self.run_job(worker, &(search.job)(number), Some(search.will_keep), stop),
+                    };
+                    if !deliver(done.map(Vec::from_iter)) {
+                        break 'search;
+                    }
+                }
+                if !deliver(Ok(finished)) {
+                    break;
+                }
+            }
+            batches.finish();
+        })
+    }
+
+    /// Calls `feed` on one thread for each worker, and passes their results to `on_done`.
+    fn on_threads(
+        &self,
+        on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
+        feed: &(dyn Fn(&mut Option<Worker>, Deliver<'_>, &AtomicBool) + Sync),
+    ) -> std::io::Result<()> {
         let stop = &AtomicBool::new(false);
         std::thread::scope(|scope| {
             let (sender, deliveries) = mpsc::channel();
             for _ in 0..self.workers.max(1) {
                 let sender = sender.clone();
-                scope.spawn(move || self.feed_worker(jobs, search, &sender, stop));
+                scope.spawn(move || {
+                    let mut worker = None;
+                    feed(&mut worker, &|results| deliver(&sender, results), stop);
+                    worker.map(Worker::wait);
+                });
             }
             drop(sender);
 
             // `_handled` lives until the end of the iteration, so a waiting thread sees `stop` when it wakes up.
-            for Delivery { result, handled: _handled } in deliveries {
-                let flow = match result {
-                    Ok(done) => on_done(done),
-                    Err(error) => {
-                        stop.store(true, Ordering::Relaxed);
-                        return Err(error);
-                    }
-                };
-                if flow.is_break() {
+            for Delivery { results, handled: _handled } in deliveries {
+                let flow = results.map(|results| results.into_iter().try_for_each(&mut *on_done));
+                if !matches!(flow, Ok(ControlFlow::Continue(()))) {
                     stop.store(true, Ordering::Relaxed);
-                    return Ok(());
+                    return flow.map(drop);
                 }
             }
             Ok(())
         })
     }
 
-    /// The body of one pool thread. It takes jobs from the shared iterator, runs them in its own worker process and
-    /// delivers the results, until no job is left or the pool stops.
-    fn feed_worker(
+    /// Repeats a failure or a spot check from a batch in a fresh process. Returns `None` if the pool was stopped, unless
+    /// the run had a violation.
+    fn repeat_restored(
         &self,
-        jobs: &Mutex<&mut (dyn Iterator<Item = Job> + Send)>,
-        search: Option<WillKeep<'_>>,
-        deliveries: &mpsc::Sender<Delivery>,
+        worker: &mut Option<Worker>,
+        first: FinishedJob,
+        search: &Search<'_>,
         stop: &AtomicBool,
-    ) {
-        let mut worker = None;
-        while !self.should_stop(stop) {
-            let next_job = jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
-            let Some(job) = next_job else { break };
-            let Some(result) = self.run_job(&mut worker, &job, search, stop).transpose() else { continue };
+    ) -> std::io::Result<Option<FinishedJob>> {
+        let class = first.result.verdict.class;
+        let is_unwanted = class.is_violation() && !self.is_spot_checked(first.number) && !(search.will_keep)(&first);
+        if is_unwanted && search.without_hash {
+            return Ok(Some(FinishedJob { is_second_run_skipped: true, ..first }));
+        }
 
-            let may_stop_pool = result.as_ref().is_ok_and(|done| is_failure(done.result.verdict.class));
-            let (handled, handled_receiver) = mpsc::channel();
-            // The receiver is gone if `on_done` stopped the pool.
-            if deliveries.send(Delivery { result, handled }).is_err() {
-                break;
-            }
-            // Wait until `on_done` has seen the failure. Generating the next job's plan can take long, and that work
-            // would be wasted if the failure stops the pool.
-            if may_stop_pool {
-                let _ = handled_receiver.recv();
-            }
+        let mut job = Job { limit: Some(self.run_timeout), ..(search.job)(first.number) };
+        job.options.without_hash = false;
+        if !is_failure(class) {
+            let second = self.run_retrying_if_killed(worker, &job, stop)?;
+            return Ok(second
+                .filter(|second| !self.was_interrupted(Some(second)))
+                .map(|second| reconcile(first, second)));
         }
-        if let Some(worker) = worker {
-            let _ = worker.wait();
+        let fresh = self.run_job(worker, &job, Some(search.will_keep), stop)?;
+        if class.is_violation() && self.was_interrupted(fresh.as_ref()) {
+            return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));
         }
+        Ok(fresh.map(|fresh| reconcile_with_hashed(first, fresh)))
     }
 
     /// Runs a job. If it fails and `confirm_failures` is set, or if it is picked for a determinism check, runs it again
@@ -463,7 +523,7 @@ impl Pool {
     ) -> std::io::Result<Option<FinishedJob>> {
         let mut worker = match slot.take() {
             Some(worker) => worker,
-            None => Worker::spawn(self)?,
+            None => Worker::spawn(self, &[])?,
         };
         worker.send(job);
 
@@ -506,6 +566,22 @@ impl Pool {
             }
         }
     }
+}
+
+/// Sends results to the calling thread. Returns false if that has stopped the pool.
+fn deliver(deliveries: &mpsc::Sender<Delivery>, results: std::io::Result<Vec<FinishedJob>>) -> bool {
+    let may_stop_pool = match results.as_deref() {
+        Ok([]) => return true,
+        Ok([.., last]) => is_failure(last.result.verdict.class),
+        Err(_) => false,
+    };
+    let (handled, handled_receiver) = mpsc::channel();
+    let is_sent = deliveries.send(Delivery { results, handled }).is_ok();
+    // Generating the next plan can take long, and that work would be wasted if the failure stops the pool.
+    if may_stop_pool {
+        let _ = handled_receiver.recv();
+    }
+    is_sent
 }
 
 /// Turns a worker's reply into a finished job. Puts the worker back into `slot` for the next job, or kills it if the

@@ -24,11 +24,10 @@ use std::{
     time::Duration,
 };
 
-use spin::Mutex;
-
 use crate::{
     event::{ClockChange, ClockEvent, Event},
     event_queue::{EventQueue, QueuedEvent},
+    lock::Mutex,
     process::{Incarnation, ProcessId},
     simulation::Core,
 };

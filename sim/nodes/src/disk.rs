@@ -22,11 +22,12 @@ use std::{
 
 use env::IoBytes;
 use harness::survival::{OtherLoss, PowerLoss};
-use spin::{Mutex, RwLock};
+use spin::RwLock;
 
 use crate::{
     event::{DescribedFile, DiskEvent, DiskOp, Event, FileDescriber},
     latency::Latency,
+    lock::Mutex,
     process::{Incarnation, Injected, ProcessId},
     seed::{Seed, Stream},
     simulation::Core,

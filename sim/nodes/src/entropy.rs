@@ -322,13 +322,12 @@ refuse! {
     }
 }
 
-/// Prepares the functions of this file for the first simulation.
+/// Checks that the program calls the functions of this file.
 ///
 /// # Panics
 /// If the program calls other definitions of these functions. A simulation would then depend on
 /// more than its seed.
 pub(crate) fn install() {
-    paths::find_program();
     let ours: Syscall = syscall;
     let syscall = ("syscall", ours as *const c_void, libc::syscall as *const c_void);
     let getpid = ("getpid", getpid as *const c_void, libc::getpid as *const c_void);

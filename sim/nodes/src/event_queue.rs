@@ -1,10 +1,8 @@
 //! The event queue: everything that will happen at a later time, in a heap ordered by time and then
 //! by the order of queueing.
 //!
-//! It holds frames in flight, disk calls, timers, restarts and steps. One task, the driver, dispatches the
-//! events. madsim wakes the driver for the first event only, so thousands of frames need one madsim
-//! timer. The timer itself cannot dispatch them, because madsim holds a lock while it calls back.
-//! The queue also keeps delays below one millisecond, which a new madsim sleep rounds up.
+//! It holds frames in flight, disk calls, timers, restarts and steps. One task, the driver, dispatches the events. The
+//! executor's only timer wakes it for the first one.
 
 use std::{
     cmp::Reverse,
@@ -15,12 +13,14 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use madsim::time::{Duration, Instant, Sleep, TimeHandle};
-use spin::Mutex;
-
 use crate::{
-    clock::{ClockCell, std_time},
+    clock::ClockCell,
+    executor::{
+        Group, Task,
+        private_state::{self, Clock},
+    },
     fabric::{Arrival, Packet, Pipe},
+    lock::Mutex,
     process::ProcessId,
     simulation::Core,
 };
@@ -42,8 +42,11 @@ pub(crate) enum QueuedEvent {
     Call(Box<dyn FnOnce() + Send>),
 }
 
-/// The time, the order of queueing, and the index in `State::events`.
-type Entry = Reverse<(u64, u64, u32)>;
+/// The time, the order of queueing, and the index in `State::events`. As one number, they compare without branches.
+type Entry = Reverse<u128>;
+
+/// The bits of the index. A worker has no memory for more events.
+const SLOT_BITS: u32 = 25;
 
 /// The events are not in the heap itself, because the heap moves its elements.
 #[derive(Default)]
@@ -52,86 +55,64 @@ struct State {
     events: Vec<Option<QueuedEvent>>,
     free: Vec<u32>,
     sequence: u64,
-    wakeup: Option<Wakeup>,
-}
-
-/// How madsim wakes the driver.
-struct Wakeup {
-    waker: Waker,
-    sleep: Sleep,
-    origin: Instant,
-    /// Times at which madsim will wake the driver, the latest first. madsim sets a timer with each poll of a
-    /// sleep and never removes one. Each time belongs to a queued event, so the first event is never later.
-    armed: Vec<u64>,
-    /// The driver sleeps until this time. It is 0 while the driver runs.
-    until_ns: u64,
-}
-
-impl Wakeup {
-    /// Makes madsim wake the driver at a time in the future.
-    fn set(&mut self, at_ns: u64) {
-        self.until_ns = at_ns;
-        if at_ns == u64::MAX || self.armed.last() == Some(&at_ns) {
-            return;
-        }
-        debug_assert!(self.armed.last().is_none_or(|&armed_ns| at_ns < armed_ns));
-        self.armed.push(at_ns);
-        // A new sleep lasts at least a millisecond; `reset` accepts earlier deadlines.
-        Pin::new(&mut self.sleep).reset(std_time::from_true(self.origin + Duration::from_nanos(at_ns)));
-        if Pin::new(&mut self.sleep).poll(&mut Context::from_waker(&self.waker)).is_ready() {
-            self.waker.wake_by_ref();
-        }
-    }
+    /// The driver, and the time until which it sleeps. That is 0 while it runs.
+    driver: Option<(Task, u64)>,
 }
 
 impl State {
+    #[inline(always)]
     fn push(&mut self, at_ns: u64, event: QueuedEvent) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
-            u32::try_from(self.events.len() - 1).expect("fewer than 2^32 events are queued")
+            assert!(self.events.len() <= 1 << SLOT_BITS, "too many events are queued");
+            self.events.len() as u32 - 1
         });
         self.events[slot as usize] = Some(event);
-        self.heap.push(Reverse((at_ns, self.sequence, slot)));
+        self.heap.push(Reverse(u128::from(at_ns) << 64 | u128::from(self.sequence << SLOT_BITS | u64::from(slot))));
         self.sequence += 1;
     }
 
+    #[inline]
     fn pop(&mut self) -> Option<QueuedEvent> {
-        let Reverse((_, _, slot)) = self.heap.pop()?;
+        let slot = self.heap.pop()?.0 as u32 % (1 << SLOT_BITS);
         self.free.push(slot);
         self.events[slot as usize].take()
     }
 
     /// The time of the first event.
     fn next_ns(&self) -> Option<u64> {
-        self.heap.peek().map(|Reverse((at_ns, _, _))| *at_ns)
+        self.heap.peek().map(|Reverse(entry)| (entry >> 64) as u64)
     }
 }
 
 /// The queue of a simulation.
 pub(crate) struct EventQueue {
     state: Mutex<State>,
-    time: TimeHandle,
+    /// The outer lock keeps other threads from reading the clock while the executor sets it.
+    clock: Mutex<Arc<spin::mutex::SpinMutex<Clock>>>,
 }
 
 impl EventQueue {
-    pub(crate) fn new(time: TimeHandle) -> Self {
-        EventQueue { state: Mutex::default(), time }
+    pub(crate) fn new() -> Self {
+        EventQueue { state: Mutex::default(), clock: Mutex::new(private_state::clock()) }
     }
 
     /// True time in nanoseconds since the simulation began.
+    #[inline]
     pub(crate) fn now_ns(&self) -> u64 {
-        let elapsed = self.time.elapsed();
-        elapsed.as_secs() * 1_000_000_000 + u64::from(elapsed.subsec_nanos())
+        private_state::now_ns(&self.clock.lock())
     }
 
     /// Queues an event for `at_ns`. It happens at once if that time has passed.
+    #[inline(always)]
     pub(crate) fn push(&self, at_ns: u64, event: QueuedEvent) {
         let mut state = self.state.lock();
         state.push(at_ns, event);
-        if let Some(wakeup) = &mut state.wakeup
-            && at_ns < wakeup.until_ns
+        if let Some((driver, until_ns)) = &mut state.driver
+            && at_ns < *until_ns
         {
-            wakeup.set(at_ns);
+            *until_ns = at_ns;
+            if at_ns <= self.now_ns() { driver.wake() } else { driver.wake_at(at_ns) }
         }
     }
 
@@ -146,34 +127,23 @@ impl EventQueue {
     }
 
     /// The next event that is due. Without one, the driver sleeps until the first event.
-    fn next_for_driver(&self, now_ns: u64, waker: &Waker) -> Option<QueuedEvent> {
+    #[inline]
+    fn next_for_driver(&self, now_ns: u64) -> Option<QueuedEvent> {
         let mut state = self.state.lock();
         let next_ns = state.next_ns().unwrap_or(u64::MAX);
-        // The driver is one task, so its waker stays the same.
-        let wakeup = state.wakeup.get_or_insert_with(|| Wakeup {
-            waker: waker.clone(),
-            sleep: self.time.sleep(Duration::ZERO),
-            origin: self.time.now_instant() - self.time.elapsed(),
-            armed: Vec::new(),
-            until_ns: 0,
-        });
+        let (driver, until_ns) = state.driver.as_mut()?;
         if next_ns <= now_ns {
-            wakeup.until_ns = 0;
+            *until_ns = 0;
             return state.pop();
         }
-        while wakeup.armed.pop_if(|at_ns| *at_ns <= now_ns).is_some() {}
-        wakeup.set(next_ns);
+        *until_ns = next_ns;
+        driver.wake_at(next_ns);
         None
     }
 
     /// Removes all events at the end of the simulation.
     pub(crate) fn clear(&self) {
-        let mut state = self.state.lock();
-        let State { heap, events, free, wakeup, .. } = &mut *state;
-        heap.clear();
-        free.clear();
-        let removed = (std::mem::take(events), wakeup.take());
-        drop(state);
+        let removed = std::mem::take(&mut *self.state.lock());
         drop(removed);
     }
 }
@@ -219,27 +189,16 @@ impl Future for SimSleep {
     }
 }
 
-/// The task that dispatches the events. It runs until the simulation ends.
-pub(crate) struct Driver {
-    core: Arc<Core>,
-}
-
-impl Driver {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
-        Driver { core }
-    }
-}
-
-impl Future for Driver {
-    type Output = ();
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let queue = &self.core.queue;
+/// Starts the task that dispatches the events. It runs until the simulation ends.
+pub(crate) fn start_driver(core: Arc<Core>, group: Group) {
+    let queue = core.queue.clone();
+    let driver = group.spawn(Box::pin(std::future::poll_fn(move |_| {
         // True time does not pass while a task is polled.
-        let now_ns = queue.now_ns();
-        while let Some(event) = queue.next_for_driver(now_ns, context.waker()) {
-            self.core.dispatch(event);
+        let now_ns = core.queue.now_ns();
+        while let Some(event) = core.queue.next_for_driver(now_ns) {
+            core.dispatch(event);
         }
         Poll::Pending
-    }
+    })));
+    queue.state.lock().driver = Some((driver, 0));
 }

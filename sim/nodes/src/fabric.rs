@@ -21,12 +21,12 @@ use std::{
 
 use bytes::Bytes;
 use harness::report::MessageEnd;
-use spin::Mutex;
 
 use crate::{
     event::{ConnectionChange, ConnectionEvent, Direction, Event, FrameEvent},
     event_queue::QueuedEvent,
     latency::Latency,
+    lock::Mutex,
     process::{Incarnation, ProcessId},
     seed::{Seed, Stream},
     simulation::Core,

@@ -16,10 +16,11 @@ use std::{
     sync::atomic::{AtomicBool, AtomicPtr, AtomicUsize, Ordering::Relaxed},
 };
 
+use harness::pool::worker::layout;
+
 use crate::task;
 
-/// The address of the heap. It is free with and without randomisation, also if addresses have only 39 bits.
-const BASE: usize = 0x30_0000_0000 - FIRST_BYTES;
+const BASE: usize = layout::HUGE_PAGES_START - FIRST_BYTES;
 
 /// The heap begins with this many bytes in small pages. Clearing a huge page would take a tenth of a short run.
 const FIRST_BYTES: usize = 128 << 10;
@@ -90,23 +91,14 @@ pub(crate) fn is_exhausted() -> bool {
     IS_EXHAUSTED.load(Relaxed)
 }
 
-/// Maps readable and writable memory at an address, unless that is taken.
-pub(crate) fn map_at(address: usize, bytes: usize) -> bool {
-    let (wanted, access) = (ptr::without_provenance_mut(address), libc::PROT_READ | libc::PROT_WRITE);
-    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED_NOREPLACE;
-    // SAFETY: the call replaces no other mapping.
-    unsafe { libc::mmap(wanted, bytes, access, flags, -1, 0) }.expose_provenance() == address
-}
-
 #[cold]
 fn grow() -> bool {
     let end = BASE + MAPPED.load(Relaxed);
     let bytes = if end == BASE { FIRST_BYTES } else { GROWTH_BYTES };
-    if !map_at(end, bytes) {
+    // SAFETY: `MAPPED` only grows.
+    if !unsafe { layout::map_heap(end, bytes) } {
         return false;
     }
-    // SAFETY: the advice changes no content. Each run begins with an empty heap, so huge pages save many faults.
-    unsafe { libc::madvise(ptr::without_provenance_mut(end), bytes, libc::MADV_HUGEPAGE) };
     MAPPED.fetch_add(bytes, Relaxed);
     // Blocks begin and end `HEADER_BYTES` before a multiple of `STEP`.
     let (start, old_end) = UNUSED.get();
@@ -148,7 +140,7 @@ pub(crate) fn allocate(bytes: usize, align: usize) -> Option<*mut c_void> {
     let class = class_of(block_bytes);
     // SAFETY: a block has one owner or one place in a list. It begins `HEADER_BYTES` before a multiple of `STEP`, so
     // its size leaves room for the header, the padding and the allocation.
-    FREED.with(|freed| unsafe {
+    let allocation = FREED.try_with(|freed| unsafe {
         let mut block = freed[class].get();
         if block.is_null() {
             block = new_block(bytes_of(class))?;
@@ -158,7 +150,9 @@ pub(crate) fn allocate(bytes: usize, align: usize) -> Option<*mut c_void> {
         let offset = ((block.addr() + HEADER_BYTES + align - 1) & !(align - 1)) - block.addr();
         block.add(offset).cast::<Header>().sub(1).write(Header { class: class as u32, offset: offset as u32 });
         Some(block.add(offset).cast())
-    })
+    });
+    // Unlike `with`, `try_with` is inlined.
+    allocation.ok()?
 }
 
 fn new_block(bytes: usize) -> Option<*mut u8> {

@@ -63,10 +63,14 @@ pub(crate) fn install_hook() {
 }
 
 /// Calls `run` and returns a panic in it as the error.
+#[inline(always)]
 pub(crate) fn catch<T>(run: impl FnOnce() -> T) -> Result<T, Panic> {
-    panic::catch_unwind(AssertUnwindSafe(run)).map_err(|payload| {
-        take_last().unwrap_or_else(|| Panic { message: message_of(payload.as_ref()), location: "unknown place".into() })
-    })
+    panic::catch_unwind(AssertUnwindSafe(run)).map_err(caught)
+}
+
+#[cold]
+fn caught(payload: Box<dyn Any + Send>) -> Panic {
+    take_last().unwrap_or_else(|| Panic { message: message_of(payload.as_ref()), location: "unknown place".into() })
 }
 
 /// Returns the last panic that [`catch`] has not returned.

@@ -24,14 +24,15 @@ use std::{
     time::Duration,
 };
 
-use madsim::{runtime::NodeHandle, task::NodeId};
-use spin::Mutex;
+use madsim::task::NodeId;
 
 use crate::{
     clock::{ClockCell, ClockControl},
     disk::{CrashKeep, DiskCell, DiskControl},
     event::{Cause, Event, ProcessEvent},
+    executor::Group,
     fabric::{Traffic, TrafficCounters},
+    lock::Mutex,
     seed::Seed,
     simulation::Core,
 };
@@ -114,7 +115,8 @@ pub(crate) struct Incarnation {
     has_lost_power: AtomicBool,
     pub(crate) injected: InjectedErrors,
     stop: Mutex<(bool, Vec<Waker>)>,
-    node: NodeHandle,
+    node: NodeId,
+    pub(crate) tasks: Group,
     spawned: AtomicU32,
     pub(crate) traffic: Arc<TrafficCounters>,
 }
@@ -169,7 +171,7 @@ impl Cell {
     }
 
     pub(crate) fn incarnation_on(&self, node: NodeId) -> Option<Arc<Incarnation>> {
-        self.state.lock().incarnation.clone().filter(|incarnation| incarnation.node.id() == node)
+        self.state.lock().incarnation.clone().filter(|incarnation| incarnation.node == node)
     }
 
     pub(crate) fn take_failures(&self) -> Vec<ProcessFailure> {
@@ -271,7 +273,8 @@ impl Process {
                 has_lost_power: AtomicBool::new(false),
                 injected: InjectedErrors::default(),
                 stop: Mutex::default(),
-                node,
+                node: node.id(),
+                tasks: Group::new(&node),
                 spawned: AtomicU32::new(0),
                 traffic: self.cell.traffic.clone(),
             });
@@ -357,7 +360,8 @@ impl Process {
         let Some(incarnation) = state.incarnation.clone().filter(|_| !state.paused) else { return };
         state.paused = true;
         drop(state);
-        self.core.runtime.pause(incarnation.node.id());
+        incarnation.tasks.pause();
+        self.core.runtime.pause(incarnation.node);
         self.cell.clock.hold();
         self.core.step(incarnation.process, incarnation.number, Event::Process(ProcessEvent::Paused));
     }
@@ -368,7 +372,8 @@ impl Process {
         let Some(incarnation) = state.incarnation.clone().filter(|_| state.paused) else { return };
         state.paused = false;
         drop(state);
-        self.core.runtime.resume(incarnation.node.id());
+        incarnation.tasks.resume();
+        self.core.runtime.resume(incarnation.node);
         self.core.step(incarnation.process, incarnation.number, Event::Process(ProcessEvent::Resumed));
         self.cell.clock.release();
     }
@@ -431,10 +436,11 @@ impl Process {
             // madsim drops the tasks of a paused node while it holds its own lock, and their
             // destructors would deadlock. The executor drops the tasks of a resumed node without
             // the lock.
-            self.core.runtime.resume(incarnation.node.id());
+            self.core.runtime.resume(incarnation.node);
             self.cell.clock.release();
         }
-        self.core.runtime.kill(incarnation.node.id());
+        incarnation.tasks.kill();
+        self.core.runtime.kill(incarnation.node);
         self.core.step(incarnation.process, incarnation.number, Event::Process(ProcessEvent::Exited(cause.clone())));
         self.core.reset_all_of(incarnation);
         waiting.into_iter().for_each(Waker::wake);

@@ -12,7 +12,6 @@ use std::{
 
 use bytes::Bytes;
 use env::{BoxFuture, Env, EventSink, Instant, IoBytes, NamedEvent, Open, Points, Stat, Task};
-use spin::Mutex;
 use tracing::Instrument as _;
 
 use crate::{
@@ -20,6 +19,7 @@ use crate::{
     disk::{Disk, File},
     event::SystemEvent,
     fabric::{Broken, Connection, Delivery, Listener, Net, Receiver, Sender},
+    lock::Mutex,
     process::{Exit, Handle},
     seed::Stream,
     task::outside_process,

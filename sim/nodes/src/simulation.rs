@@ -16,8 +16,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use madsim::{runtime::NodeHandle, task::NodeId};
-use spin::Mutex;
+use madsim::task::NodeId;
 use tokio::sync::Notify;
 
 use crate::{
@@ -27,12 +26,14 @@ use crate::{
         ClockChange, ClockEvent, Event, FileDescriber, FrameDescriber, FrameEvent, Observer, Stamp, SystemEvent,
         TraceStep,
     },
-    event_queue::{Driver, EventQueue, QueuedEvent},
+    event_queue::{self, EventQueue, QueuedEvent},
+    executor::Group,
     fabric::{Fabric, FabricCell},
     heap,
+    lock::Mutex,
     process::{Cell, Incarnation, Process, ProcessFailure, ProcessId},
     seed::{Seed, Stream},
-    task::{self, kills::Kills, spans},
+    task::{self, kills::Kills},
     trace::{Trace, Tracer},
     world::World,
 };
@@ -44,12 +45,13 @@ pub(crate) struct Core {
     pub(crate) fabric: FabricCell,
     pub(crate) runtime: madsim::runtime::Handle,
     /// Runs the simulator's own tasks: the driver of the event queue and the tasks of the test.
-    node: NodeHandle,
+    node: NodeId,
+    tasks: Group,
     tracer: Tracer,
     observers: Vec<Arc<dyn Observer>>,
     processes: Mutex<Vec<Arc<Cell>>>,
     disk_config: DiskConfig,
-    pub(crate) losses: Arc<spin::Mutex<disks::Losses>>,
+    pub(crate) losses: Arc<Mutex<disks::Losses>>,
     pub(crate) frame_describer: Option<FrameDescriber>,
     pub(crate) file_describer: Option<FileDescriber>,
     /// Whether the trace hashes and keeps its steps.
@@ -66,12 +68,13 @@ impl Core {
     pub(crate) fn new(world: World) -> Arc<Self> {
         let World { seed, observers, recording, disk_config, losses, frame_describer, file_describer, .. } = world;
         let runtime = madsim::runtime::Handle::current();
-        let queue = Arc::new(EventQueue::new(madsim::time::TimeHandle::current()));
+        let node = runtime.create_node().name("simulator").build();
         let core = Arc::new(Core {
             seed,
             fabric: FabricCell::new(seed.split("fabric")),
-            queue,
-            node: runtime.create_node().name("simulator").build(),
+            queue: Arc::new(EventQueue::new()),
+            node: node.id(),
+            tasks: Group::new(&node),
             runtime,
             tracer: Tracer::new(recording),
             observers,
@@ -88,7 +91,7 @@ impl Core {
         });
         std_time::begin();
         Kills::report_to(&core);
-        core.node.spawn(Driver::new(core.clone()));
+        event_queue::start_driver(core.clone(), core.tasks);
         core
     }
 
@@ -108,6 +111,7 @@ impl Core {
     }
 
     /// Like [`step`](Core::step) for a frame, whose bytes it gives back. A clone of them would allocate.
+    #[inline(always)]
     pub(crate) fn frame_step(&self, incarnation: u32, mut frame: FrameEvent) -> Bytes {
         task::outside_process(|| {
             let Some(Stamp { step: number, true_ns }) = self.count_step() else { return frame.bytes };
@@ -205,7 +209,8 @@ impl Core {
         for cell in cells {
             Process::new(self.clone(), cell).end_with_world();
         }
-        self.runtime.kill(self.node.id());
+        self.tasks.kill();
+        self.runtime.kill(self.node);
         self.queue.clear();
         self.fabric.clear();
     }
@@ -279,7 +284,7 @@ impl Simulation {
     /// Starts a task of the test, outside of all processes. It ends with the simulation. A panic in
     /// it ends the simulation.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        spans::without_span(|| self.core.node.spawn(task));
+        self.core.tasks.spawn(Box::pin(task));
     }
 
     /// Calls `call` after `wait_ns` of true time. Unlike a sleeping task, this cannot change the order of earlier

@@ -16,8 +16,8 @@ use std::{
     },
 };
 
+use crate::lock::Mutex;
 use bytes::Bytes;
-use spin::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::{Cause, Event, ProcessEvent, Stamp, TraceStep};

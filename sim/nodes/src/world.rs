@@ -17,9 +17,8 @@ use std::{
     time::Duration,
 };
 
-use harness::pool::worker::OwnProcess;
+use harness::pool::worker::{OwnProcess, layout};
 use madsim::{Config, runtime::Runtime};
-use spin::Mutex;
 use tracing::Dispatch;
 
 use self::watched::Stopped;
@@ -29,7 +28,9 @@ use crate::{
     disk::DiskConfig,
     entropy::{self, RefusedCall},
     event::{Direction, FileDescriber, FrameDescriber, Observer},
+    executor::{self, Executor, Group},
     fork,
+    lock::{self, Mutex},
     panics::{self, Panic},
     process::ProcessFailure,
     seed::Seed,
@@ -46,7 +47,7 @@ pub struct World {
     pub(crate) recording: bool,
     pub(crate) hashing: bool,
     pub(crate) disk_config: DiskConfig,
-    pub(crate) losses: Arc<spin::Mutex<disks::Losses>>,
+    pub(crate) losses: Arc<Mutex<disks::Losses>>,
     pub(crate) frame_describer: Option<FrameDescriber>,
     pub(crate) file_describer: Option<FileDescriber>,
     /// The subscriber for log lines, instead of the global one.
@@ -264,17 +265,17 @@ impl World {
     fn run_boxed(self, body: Test) -> Result<WorldOutcome<()>, Stopped> {
         entropy::install();
         let name = format!("world-{}", self.seed);
-        let run = move || allocator::reusing(|| self.run_here(body));
+        let run = move || allocator::reusing(|| lock::owning(|| self.run_here(body)));
         if let Some(process) = OwnProcess::current()
             && watched::take_stack()
         {
-            return watched::run(process.limit, run);
+            return watched::run(process, run);
         }
         if fork::runs_here() {
             return Ok(run());
         }
         #[expect(clippy::disallowed_methods, reason = "this is the one thread that a run has")]
-        let thread = thread::Builder::new().name(name).stack_size(watched::STACK_BYTES).spawn(run);
+        let thread = thread::Builder::new().name(name).stack_size(layout::STACK_BYTES).spawn(run);
         Ok(thread.expect("the host can start a thread").join().expect("`run_here` catches all panics"))
     }
 
@@ -285,40 +286,39 @@ impl World {
         let mut runtime = Runtime::with_seed_and_config(self.seed.split("executor").value(), Config::default());
         runtime.add_simulator::<Kills>();
         runtime.set_time_limit(self.time_limit);
-        let seed = self.seed;
-        let core = runtime.block_on(async move { Core::new(self) });
-        let simulation = Simulation { core: core.clone() };
-        let body_core = core.clone();
+        let (seed, limit_ns) = (self.seed, self.time_limit.as_nanos().try_into().unwrap_or(u64::MAX));
+        let mut started = None;
         let ended = panics::catch(|| {
-            runtime.block_on(async move {
-                let mut body = Box::pin(async move { body(simulation).await });
-                let result = std::future::poll_fn(|context| {
-                    use std::task::Poll;
-                    match panics::catch(|| body.as_mut().poll(context)) {
-                        Ok(Poll::Pending) => Poll::Pending,
-                        Ok(Poll::Ready(())) => Poll::Ready(Ok(())),
-                        Err(panic) => Poll::Ready(Err(panic)),
-                    }
-                })
-                .await;
-                body_core.end();
-                result
+            runtime.block_on(async {
+                let (executor, core) = started.insert((Executor::new(limit_ns).await, Core::new(self)));
+                executor.tick();
+                executor.finish(executor::Task::NONE).await?;
+                let simulation = Simulation { core: core.clone() };
+                let main = Group::MAIN.spawn(Box::pin(async move {
+                    body(simulation.clone()).await;
+                    simulation.core.end();
+                }));
+                executor.finish(main).await.map(|()| core.queue.now_ns())
             })
         });
-        let end = match ended {
-            Ok(Ok(())) => End::Finished(()),
-            Ok(Err(panic)) => End::from_panic(panic),
+        let (mut executor, core) = started.unwrap_or_else(|| panic!("the simulation cannot start: {ended:?}"));
+        let (end, simulated_ns) = match ended.flatten() {
+            Ok(simulated_ns) => (End::Finished(()), simulated_ns),
             Err(panic) => {
-                // madsim gave up while tasks were still alive. Its executor still works, so another
-                // call drops them.
-                let core = core.clone();
-                let cleaned = panics::catch(|| runtime.block_on(async move { core.end() }));
-                cleaned.map_or_else(End::from_panic, |()| End::from_panic(panic))
+                // Tasks are still alive. The executors still work, so another call drops them.
+                let cleaned = panics::catch(|| {
+                    runtime.block_on(async {
+                        core.end();
+                        Group::MAIN.kill();
+                        executor.finish(executor::Task::NONE).await
+                    })
+                });
+                (End::from_panic(cleaned.flatten().err().unwrap_or(panic)), core.queue.now_ns())
             }
         };
         std_time::end();
-        let simulated = Duration::from_nanos(core.queue.now_ns());
-        let leaked_tasks = runtime.handle().metrics().num_tasks();
+        let simulated = Duration::from_nanos(simulated_ns);
+        let leaked_tasks = executor.end() + runtime.handle().metrics().num_tasks();
         let (failures, refused_calls) = (core.take_failures(), entropy::leave_simulation());
         WorldOutcome { seed, end, failures, refused_calls, trace: core.trace(), simulated, leaked_tasks }
     }

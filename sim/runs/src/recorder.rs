@@ -87,6 +87,8 @@ pub struct EventRecorder<S: System> {
     violated: Notify,
     /// The time at which to halt the run for a debugger, measured from when the plan's steps began.
     stop_at_ns: Option<u64>,
+    /// Whether the run will be repeated before its last events are shown, unless it has a violation.
+    is_brief: bool,
 }
 
 /// The mutable state of an [`EventRecorder`], behind its lock: the consumers of events, and the run's statistics.
@@ -262,13 +264,25 @@ impl<S: System> EventRecorder<S> {
             runner: OnceLock::new(),
             violated: Notify::new(),
             stop_at_ns: options.stop_at_ns,
+            is_brief: options.without_hash,
         }))
     }
 
     /// Records an event, forwards it to the checkers and the other consumers, and then executes the steps that were
     /// waiting for it. After the first violation, events are dropped.
     pub fn record(&self, node: NodeId, incarnation: u32, at: Stamp, body: Body<S>) {
+        self.record_event(node, incarnation, at, body, false);
+    }
+
+    /// Like [`Self::record`] for a fact. Unless the system manages its processes, it returns whether a checker tested
+    /// its property on it.
+    pub fn record_fact(&self, node: NodeId, incarnation: u32, at: Stamp, fact: S::Fact) -> bool {
+        self.record_event(node, incarnation, at, Body::Node(fact), !S::MANAGES_PROCESSES)
+    }
+
+    fn record_event(&self, node: NodeId, incarnation: u32, at: Stamp, body: Body<S>, notes_checks: bool) -> bool {
         let mut due_steps = Vec::new();
+        let is_checked;
         {
             let mut inner = self.inner.lock();
             let inner = &mut *inner;
@@ -280,7 +294,7 @@ impl<S: System> EventRecorder<S> {
             }
             if inner.violation.is_some() {
                 inner.check_later_event(node, incarnation, at.time_ns, body);
-                return;
+                return false;
             }
 
             inner.seq += 1;
@@ -324,11 +338,13 @@ impl<S: System> EventRecorder<S> {
             inner.timeline.on_event(&event, is_awaited);
             inner.rare_facts.on_event(&event);
 
+            let reached_before = notes_checks.then(|| inner.checks.reached());
             if let Some(violation) = inner.checks.on(&event) {
                 inner.violation =
                     Some(ViolationRecord { violation: violation.clone(), step: at.step, time_ns: at.time_ns });
                 self.violated.notify_waiters();
             }
+            is_checked = reached_before.is_some_and(|before| before != inner.checks.reached());
             inner.recent_events.push(at.step, event);
         }
 
@@ -340,6 +356,7 @@ impl<S: System> EventRecorder<S> {
                 runner.run_step(position);
             }
         }
+        is_checked
     }
 
     /// Records an event that the simulator reports. See [`EventRecorder::record`].
@@ -518,7 +535,10 @@ impl<S: System> EventRecorder<S> {
             idle_steps,
             is_idle: inner.effects.is_vacuous(),
             coverage,
-            last_events: inner.recent_events.lines(&inner.state, began_ns),
+            last_events: match &inner.violation {
+                None if self.is_brief => Vec::new(),
+                _ => inner.recent_events.lines(&inner.state, began_ns),
+            },
             timeline,
             file: inner.event_file.take(),
             began_ns,

@@ -60,7 +60,8 @@ pub struct RunOptions {
     /// map, [`Outcome::losses`] describes all power losses.
     #[serde(default)]
     pub losses: Option<OtherLosses>,
-    /// Allows the run to skip hashing its trace, which saves time. The hash is then 0.
+    /// Allows the run to skip hashing its trace, which saves time. The hash is then 0, and only a violation has its
+    /// [last events](Outcome::last_events).
     #[serde(default)]
     pub without_hash: bool,
     /// Puts the unabridged timeline into [`Outcome::timeline`], also if the run passes.

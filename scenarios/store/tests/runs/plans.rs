@@ -35,6 +35,7 @@ fn a_run_without_a_hash_differs_in_nothing_else() {
         let mut hashed = run::run(&plan, &RunOptions::default());
         assert_ne!(hashed.trace_hash, 0);
         (hashed.trace_hash, hashed.verdict.trace) = (0, 0);
+        hashed.last_events.retain(|_| hashed.verdict.class.is_violation());
         assert_eq!(run::run(&plan, &RunOptions { without_hash: true, ..RunOptions::default() }), hashed);
     }
 }

@@ -384,6 +384,16 @@ impl AnyPlan {
         self
     }
 
+    /// Enables further defects.
+    pub(crate) fn with_defects(mut self, defects: &[String]) -> Self {
+        for defect in defects {
+            if !self.defects.contains(defect) {
+                self.defects.push(defect.clone());
+            }
+        }
+        self
+    }
+
     /// Returns the plan's `known` entries, including those that a command has added.
     pub fn known_entries(&self) -> &[KnownEntry] {
         &self.body.known_failures

@@ -15,21 +15,31 @@ use crate::{
 const FAULT_FREE_EVERY: u64 = 11;
 
 /// The result of a recording run that has a verdict.
-struct Recorded {
-    recording: Recording,
-    has_failed: bool,
+pub(crate) struct Recorded {
+    pub recording: Recording,
+    pub has_failed: bool,
 }
 
-/// Returns the planner for a system, if it aims its faults. The first plan waits for the recording run.
-pub(crate) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
+/// The recording run of a command, which takes place when the first plan needs it.
+#[derive(Clone, Default)]
+pub(crate) struct RecordingRun(Arc<OnceLock<Result<Recorded, String>>>);
+
+impl RecordingRun {
+    /// The error says why the run has no verdict.
+    pub(crate) fn result(&self, system: &'static AnySystem) -> &Result<Recorded, String> {
+        self.0.get_or_init(|| record(&system.typed.recording_plan(system)))
+    }
+}
+
+/// Returns the planner for a system, if it aims its faults.
+pub(crate) fn planner(system: &'static AnySystem, run: RecordingRun) -> Option<AnyPlanner> {
     if !system.is_declared {
         return None;
     }
     let fault_free = system.typed.recording_plan(system);
-    let recorded = OnceLock::new();
     Some(Arc::new(move |scenario, seed, options| {
         let is_fault_free = scenario == system.swarm() && seed % FAULT_FREE_EVERY == fault_free.seed;
-        match recorded.get_or_init(|| record(&fault_free)) {
+        match run.result(system) {
             Ok(Recorded { has_failed: true, .. }) if is_fault_free => Ok(AnyPlan { seed, ..fault_free.clone() }),
             Ok(Recorded { recording, .. }) => Ok(system.typed.aim(system, scenario, seed, options, recording)),
             Err(why) => {
@@ -40,7 +50,6 @@ pub(crate) fn planner(system: &'static AnySystem) -> Option<AnyPlanner> {
     }))
 }
 
-/// Performs the recording run. The error says why it has no verdict.
 fn record(plan: &AnyPlan) -> Result<Recorded, String> {
     let system = plan.system;
     let options = RunOptions { targets: true, without_hash: true, ..RunOptions::default() };

@@ -15,10 +15,10 @@ use std::{
 use parking_lot::Mutex;
 
 use crate::{
-    any::{AnyPlan, PlanningResult},
+    any::{AnyPlan, Generator, PlanningResult},
     explored,
     outcome::Outcome,
-    pool::{FinishedJob, NOT_REPEATABLE, Pool, WORKER_LOST, worker::Job},
+    pool::{FinishedJob, NOT_REPEATABLE, Pool, Search, WORKER_LOST, worker::Job},
     run::{RUN_TIMEOUT, RunOptions},
     verdict::Class,
 };
@@ -30,10 +30,14 @@ pub const SETUP_FAILED: &str = "setup failed in the first run, so the other seed
 pub struct PlanRunner<'a> {
     /// The settings of the worker processes.
     pub pool: Pool,
-    /// The options for every run.
-    pub options: RunOptions,
+    /// Whether runs skip the trace hash.
+    pub without_hash: bool,
     /// Generates the plan for a job number. The error holds the plan of a preliminary recording run that failed.
     pub generate_plan: &'a (dyn Fn(u64) -> PlanningResult + Sync),
+    /// Returns a generator that gives the same plans, if there is one. The pool can then run batches of seeds.
+    pub generator: &'a (dyn Fn() -> Option<Generator> + Sync),
+    /// Returns the generator's arguments for a job number.
+    pub scenario_and_seed: &'a (dyn Fn(u64) -> (&'static str, u64) + Sync),
     /// Whether the command will keep a violation, given its plan and first run. If not, the pool does not repeat it.
     pub will_keep: &'a (dyn Fn(&AnyPlan, &FinishedJob) -> bool + Sync),
     /// Whether to abandon all other jobs if the first one fails while it sets up the system, before any plan step.
@@ -61,12 +65,18 @@ impl PlanRunner<'_> {
 
         // Remember each plan instead of generating it again, because a recording run may end differently next time.
         let running_plans = Mutex::new(BTreeMap::<u64, (usize, PlanningResult)>::new());
-        let jobs = numbers.map(|(index, number)| {
+        let mut numbers = numbers.map(|(index, number)| {
             let planned = (self.generate_plan)(number);
-            let job = Job::new(number, planned.as_ref().unwrap_or_else(|unplanned| &unplanned.recording));
             running_plans.lock().insert(number, (index, planned));
-            Job { options: self.options.clone(), ..job }
+            number
         });
+        let job = |number| {
+            let plans = running_plans.lock();
+            let plan = plans[&number].1.as_ref().unwrap_or_else(|unplanned| &unplanned.recording).clone();
+            drop(plans);
+            let options = RunOptions { without_hash: self.without_hash, ..RunOptions::default() };
+            Job { options, ..Job::new(number, &plan) }
+        };
 
         let will_keep = |done: &FinishedJob| {
             let plan = running_plans.lock().get(&done.number).and_then(|(_, planned)| planned.as_ref().ok().cloned());
@@ -75,7 +85,9 @@ impl PlanRunner<'_> {
 
         let mut held_back = BTreeMap::new();
         let (mut setup_failed, mut is_stopped) = (false, false);
-        self.pool.search(jobs, &will_keep, |done| {
+        let Self { without_hash, generator, scenario_and_seed, .. } = *self;
+        let search = Search { job: &job, without_hash, generator, scenario_and_seed, will_keep: &will_keep };
+        self.pool.search(&mut numbers, &search, &mut |done| {
             let (index, planned) = running_plans.lock().remove(&done.number).expect("each job has a plan");
             held_back.insert(index, finish_job(planned, done));
             while let Some(next) = held_back.first_entry() {

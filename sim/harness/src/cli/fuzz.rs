@@ -69,7 +69,6 @@ use crate::{
     obligations,
     pool::{FinishedJob, Pool, interrupt},
     questions::diagnosis,
-    run::RunOptions,
     verdict::Class,
 };
 
@@ -387,8 +386,10 @@ impl Campaign {
 
         let runner = PlanRunner {
             pool: self.pool,
-            options: RunOptions { without_hash: !self.reporter.prints_hashes(), ..RunOptions::default() },
+            without_hash: !self.reporter.prints_hashes(),
             generate_plan: &|seed| self.source.plan(seed),
+            generator: &|| self.source.generator(),
+            scenario_and_seed: &|seed| (self.pool.system.swarm(), seed),
             will_keep: &|plan, done| {
                 limits.until.may_be_reached(&self.header.identity.known, plan, done)
                     || self.corpus.would_save(plan, done, &self.header).unwrap_or(true)

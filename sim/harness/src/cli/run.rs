@@ -50,7 +50,6 @@ use crate::{
     exit, known,
     plan::Nanos,
     pool::{Pool, capacity, interrupt, worker::Job},
-    run::RunOptions,
     scenario::GenerateOptions,
     text::{self, counted},
     verdict::Class,
@@ -61,7 +60,8 @@ use crate::{
 /// run that finds the points at which to inject faults), so that the first verdict comes soon.
 const FIRST_JOB_CANDIDATES: u64 = 200;
 
-/// A Rust node can reach the host past libc, so its first run and one in this many others must repeat.
+/// A Rust node can reach the host past libc, and its runs share a process. So its first run and one in this many others
+/// must repeat in a fresh one.
 const SPOT_CHECK_ONE_IN: u64 = 100;
 
 /// The text below the options in `run --help`, which lists the exit statuses.
@@ -362,14 +362,16 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
     let total = jobs.total();
     let bar = progress::bar(total);
     let build = LazyCell::new(version::build_id);
-    let spot_check_one_in = if system.is_declared { SPOT_CHECK_ONE_IN } else { 0 };
+    let spot_check_one_in = if system.is_declared || (system.forks_runs && total > 1) { SPOT_CHECK_ONE_IN } else { 0 };
     let pool = Pool { spot_check_one_in, collect_report: true, keeps_disks: true, ..args.pool.confirming_pool(system) };
     let pool = tested.setup().map_or(pool, |setup| pool.with_directory_listing(setup));
     let is_test = matches!(jobs.kind, RunKind::StandaloneTest(_));
     let runner = PlanRunner {
         pool,
-        options: RunOptions { without_hash: !jobs.needs_all_hashes(), ..RunOptions::default() },
+        without_hash: !jobs.needs_all_hashes(),
         generate_plan: &|number| jobs.plan(number),
+        generator: &|| args.without_check.is_empty().then(|| tested.generator(&jobs.generate))?,
+        scenario_and_seed: &|number| jobs.scenario_and_seed(number),
         will_keep: &|plan, done| {
             let is_long_suite = is_test && cases::is_long_suite(&done.result);
             !is_long_suite && !known::accepts(&plan.body.known_failures, plan, &done.result)

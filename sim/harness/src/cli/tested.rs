@@ -6,7 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
-    any::{AnyPlan, AnyPlanner, AnySystem, PlanningResult, Systems},
+    any::{AnyPlan, AnyPlanner, AnySystem, Generator, PlanningResult, Systems},
+    campaign::aimed_plans::{self, RecordingRun},
     cli::{
         focus::{self, Focus},
         input,
@@ -79,6 +80,7 @@ pub struct TestedSystem {
     /// Generates the plans, if the system file or `--focus` provides a generator. Otherwise the scenario's own
     /// generator is used.
     planner: Option<AnyPlanner>,
+    recording_run: RecordingRun,
     /// The words of `--focus`.
     focus: Vec<String>,
     /// The failures that `--known` tolerates. They are attached to every generated plan.
@@ -88,8 +90,9 @@ pub struct TestedSystem {
 impl TestedSystem {
     /// Selects a system that has no system file, such as the built-in store.
     pub fn without_file(system: &'static AnySystem) -> Self {
-        let planner = crate::campaign::aimed_plans::planner(system);
-        Self { system, setup: None, file_scenarios: Vec::new(), planner, focus: Vec::new(), known: Vec::new() }
+        let (recording_run, file_scenarios, focus, known) = Default::default();
+        let planner = aimed_plans::planner(system, RecordingRun::clone(&recording_run));
+        Self { system, setup: None, file_scenarios, planner, recording_run, focus, known }
     }
 
     /// Selects the system of `setup`, a plan without steps that represents a parsed system file.
@@ -97,7 +100,8 @@ impl TestedSystem {
         let planner = setup.system.backend.planner(&setup, PlansFor::Failures);
         // Leak the names, so that they are `'static` like those of the built-in scenarios. A command reads few files.
         let file_scenarios = setup.system.typed.scenarios(&setup).into_iter().map(|name| &*name.leak()).collect();
-        Self { system: setup.system, setup: Some(setup), file_scenarios, planner, focus: Vec::new(), known: Vec::new() }
+        let (recording_run, focus, known) = Default::default();
+        Self { system: setup.system, setup: Some(setup), file_scenarios, planner, recording_run, focus, known }
     }
 
     /// Reads the values of `--known`, so that generated plans tolerate those failures. Call it after
@@ -230,6 +234,19 @@ impl TestedSystem {
             None => self.system.typed.generate(self.system, (scenario, self.setup(), seed), options),
         };
         Ok(plan.with_known_failures(&self.known))
+    }
+
+    /// Returns the generator behind [`Self::try_plan`], if a worker can use it.
+    pub(super) fn generator(&self, options: &GenerateOptions) -> Option<Generator> {
+        if self.setup.is_some() || !self.focus.is_empty() {
+            return None;
+        }
+        let recording = match self.system.is_declared.then(|| self.recording_run.result(self.system)) {
+            Some(Ok(recorded)) if !recorded.has_failed => Some(recorded.recording.clone()),
+            Some(_) => return None,
+            None => None,
+        };
+        Some(Generator { recording, defects: options.defects.clone(), ..Generator::default() })
     }
 
     /// Generates the plan for a scenario and seed. If a recording run that it needs fails, the error makes the command

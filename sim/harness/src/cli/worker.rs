@@ -10,6 +10,9 @@ pub struct Args {
     /// Makes runs depend on the kernel's randomness
     #[arg(long)]
     leak_entropy: bool,
+    /// Serves batches of seeds instead of plans
+    #[arg(long)]
+    batches: bool,
     /// The system of the command, for a program that has several
     #[arg(long, value_name = "NAME")]
     tests: Option<String>,
@@ -30,5 +33,5 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if args.leak_entropy {
         systems.iter().for_each(|system| system.typed.leak_entropy());
     }
-    worker::serve(systems, args.tests.as_deref(), parent)
+    worker::serve(systems, args.tests.as_deref(), parent, args.batches)
 }

@@ -37,8 +37,9 @@ pub(crate) struct Worker {
 
 impl Worker {
     /// Starts a worker process with the pool's settings, and the threads that read its output.
-    pub(super) fn spawn(pool: &Pool) -> std::io::Result<Self> {
+    pub(super) fn spawn(pool: &Pool, arguments: &[&str]) -> std::io::Result<Self> {
         let mut command = worker_command(pool)?;
+        command.args(arguments);
         let mut spawn = || command.spawn();
         let mut child = if pool.system.forks_runs { worker::with_fixed_addresses(spawn) } else { spawn() }?;
         let stdout = child.stdout.take().expect("standard output is a pipe");
@@ -70,9 +71,12 @@ impl Worker {
     /// exited, the caller notices that `stdout_lines` is closed.
     pub(super) fn send(&mut self, job: &Job) {
         self.stderr_tail.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        let line = serde_json::to_string(job).expect("a job is valid JSON");
+        self.write((serde_json::to_string(job).expect("a job is valid JSON") + "\n").as_bytes());
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) {
         if let Some(stdin) = &mut self.stdin {
-            let _ = stdin.write_all(format!("{line}\n").as_bytes()).and_then(|()| stdin.flush());
+            let _ = stdin.write_all(bytes);
         }
     }
 

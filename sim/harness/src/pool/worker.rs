@@ -3,9 +3,12 @@
 //! A worker reads jobs from standard input and writes replies to standard output, as one line of JSON each. It exits
 //! when its input ends, when its parent exits, and after any panic, because a panic may leak memory. Its address space
 //! is limited, so that a run which allocates endlessly harms no other process. For a Rust system, it [forks](fork) a
-//! child for each run.
+//! child for each run, unless it serves [batches](batch).
 
+pub(super) mod batch;
 mod fork;
+pub mod layout;
+mod snapshot;
 
 use std::{
     any::Any,
@@ -15,6 +18,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     path::PathBuf,
     process::Command,
+    thread::JoinHandle,
     time::Duration,
 };
 
@@ -100,8 +104,9 @@ pub struct Reply {
 
 /// Executes jobs from standard input until it is closed or a run panics. `tests` names the system of the command, and
 /// `parent` the process that started this one.
-pub(crate) fn serve(systems: Systems, tests: Option<&str>, parent: u32) -> anyhow::Result<u8> {
-    exit_with_parent(parent);
+pub(crate) fn serve(systems: Systems, tests: Option<&str>, parent: u32, has_batches: bool) -> anyhow::Result<u8> {
+    // Both kinds of workers start this thread, so that the threads of their runs get the same ids.
+    let watcher = exit_with_parent(parent);
     set_soft_limit(Resource::As, ADDRESS_SPACE_MAX);
     // Disable core dumps. A night of aborts would fill the disk, and the plan reproduces the failure anyway.
     set_soft_limit(Resource::Core, 0);
@@ -111,12 +116,16 @@ pub(crate) fn serve(systems: Systems, tests: Option<&str>, parent: u32) -> anyho
         writeln!(std::io::stdout(), "\n{STARTED}")?;
     }
     let named = systems.iter().find(|system| Some(system.name) == tests);
-    let forks_runs = named.unwrap_or(systems.first()).forks_runs;
+    let system = named.unwrap_or(systems.first());
+    if has_batches {
+        return batch::serve(system, &watcher);
+    }
     for line in std::io::stdin().lock().lines() {
         let job: Job = serde_json::from_str(&line?)?;
         let mut panicked = false;
         let mut reply = || reply_to(systems, &job, &mut panicked);
-        let line = if forks_runs { OwnProcess { limit: job.limit }.run(reply)? } else { reply() };
+        let own_process = OwnProcess { limit: job.limit, is_restored: false };
+        let line = if system.forks_runs { own_process.run(reply)? } else { reply() };
         // The run may have printed an incomplete line.
         let mut out = std::io::stdout().lock();
         writeln!(out, "\n{line}")?;
@@ -165,13 +174,13 @@ pub fn is_worker() -> bool {
 /// Starts a thread that exits this process when its parent exits, even in the middle of an endless run.
 ///
 /// `parent` is the PID that the parent passed, because it may die before this process can ask the kernel for that PID.
-pub fn exit_with_parent(parent: u32) {
+pub fn exit_with_parent(parent: u32) -> JoinHandle<()> {
     std::thread::spawn(move || {
         while parent_id() == parent {
             std::thread::sleep(PARENT_CHECK_INTERVAL);
         }
         std::process::exit(i32::from(exit::VOID));
-    });
+    })
 }
 
 /// Returns `--parent=PID` with this process's id, which tells a child to exit when this process does.

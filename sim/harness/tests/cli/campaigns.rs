@@ -90,7 +90,8 @@ fn killed_while_confirming(kills: usize) -> (tempfile::TempDir, Value) {
     let folder = folder();
     let slow = read(folder.path(), "fails.toml").replace("[\"forgets-to-sync\"]", "[\"forgets-to-sync\", \"is-slow\"]");
     write(folder.path(), "slow.toml", &slow);
-    // With one job, the next new worker confirms the violation.
+    write(folder.path(), "passes.toml", &slow.replace("\"forgets-to-sync\", ", ""));
+    // A run that sleeps needs a fork. So one worker has both seeds, and the next new one confirms the violation.
     let args = ["fuzz", "--json", "--jobs", "1", "--corpus", "c", "--plan", "slow.toml", "--plan", "passes.toml"];
     let args = [&args[..], &["--seeds", "1..2", "--no-shrink"]].concat();
     let (output, status) = disturbed(folder.path(), &args, 2, |child| {

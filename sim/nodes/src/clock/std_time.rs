@@ -1,11 +1,9 @@
 //! Makes `SystemTime` and `Instant` follow the clock of the process that runs.
 //!
 //! madsim defines `clock_gettime`, and answers with two origins plus true time. Its timers use the same origins. So
-//! this module moves the origins before each poll, which keeps `Instant::now` and `sleep_until` consistent. madsim has
-//! no API for that, so the module writes to its private fields. Cargo.toml pins the version, and [`begin`] checks them.
+//! this module moves the origins before each poll, which keeps `Instant::now` and `sleep_until` consistent.
 //!
 //! Unlike `Env::now`, `Instant` has the same origin in all processes, because they share globals that may hold one.
-#![allow(unsafe_code)]
 
 use std::{
     cell::{Cell, RefCell},
@@ -13,30 +11,20 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use madsim::time::TimeHandle;
-use spin::Mutex;
+use spin::mutex::SpinMutex as Mutex;
 
 use super::{Segment, WALL_ORIGIN_NS};
-use crate::{process::ProcessId, task};
+use crate::{
+    executor::private_state::{self, Clock as MadsimClock},
+    process::ProcessId,
+    task,
+};
 
 thread_local! {
     static CLOCKS: RefCell<Option<Clocks>> = const { RefCell::new(None) };
     /// Whether any clock differs from true time.
     static IS_SKEWED: Cell<bool> = const { Cell::new(false) };
     static SHOWN: Cell<Skew> = const { Cell::new(Skew::NONE) };
-}
-
-/// madsim's `TimeHandle`.
-struct MadsimHandle {
-    _timer: Arc<()>,
-    clock: Arc<Mutex<MadsimClock>>,
-}
-
-/// madsim's `ClockInner`.
-struct MadsimClock {
-    base_time: SystemTime,
-    base_instant: Instant,
-    advance: Duration,
 }
 
 struct Clocks {
@@ -66,16 +54,9 @@ impl Skew {
 
 /// Takes over the clock of the current madsim runtime.
 pub(crate) fn begin() {
-    let handle = TimeHandle::current();
-    const { assert!(size_of::<TimeHandle>() == size_of::<MadsimHandle>()) };
-    // SAFETY: the types have the fields of madsim's, in the same order, so one compiler gives them the same layout. The
-    // clone of the `Arc` can free the clock, because that has no destructor.
-    let madsim = unsafe { &*std::ptr::from_ref(&handle).cast::<MadsimHandle>() }.clock.clone();
-    let expected = (handle.now_time(), handle.now_instant(), handle.elapsed());
-    let found = madsim.try_lock().map(|it| (it.base_time + it.advance, it.base_instant + it.advance, it.advance));
-    assert_eq!(found, Some(expected), "the clock of madsim has another layout");
-
-    let clocks = Clocks { true_origin: expected.1 - expected.2, madsim, changed: Vec::new() };
+    let madsim = private_state::clock();
+    let true_origin = madsim.lock().base_instant;
+    let clocks = Clocks { true_origin, madsim, changed: Vec::new() };
     clocks.write(&mut clocks.madsim.lock(), Skew::NONE);
     CLOCKS.set(Some(clocks));
 }
@@ -106,8 +87,8 @@ pub(crate) fn show(process: ProcessId) {
     }
 }
 
-/// Converts an instant of true time to the clock that is shown, as madsim's timers expect it.
-pub(crate) fn from_true(instant: Instant) -> Instant {
+/// Converts an instant of true time to the clock that is shown.
+fn from_true(instant: Instant) -> Instant {
     let skew_ns = SHOWN.get().monotonic_ns;
     let skew = Duration::from_nanos(skew_ns.unsigned_abs());
     if skew_ns < 0 { instant - skew } else { instant + skew }

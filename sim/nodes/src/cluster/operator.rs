@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use crate::lock::Mutex;
 use env::{BoxFuture, Env, event::Facts};
 use futures::future::{Either, select};
-use spin::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::{

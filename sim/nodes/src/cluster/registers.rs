@@ -18,13 +18,12 @@ use harness::{
     evidence::{Row, Term},
     plan::{Nanos, Ratio},
 };
-use spin::Mutex;
 
 use super::{
     linearizable::Operation,
     system::{Declared, installed},
 };
-use crate::{Handle, process::Task, runner::Runner};
+use crate::{Handle, lock::Mutex, process::Task, runner::Runner};
 
 harness::knobs! {
     /// The number of keys that clients use, up to the cluster's limit.

@@ -5,9 +5,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use crate::lock::Mutex;
 use env::event::Facts;
 use harness::{plan::Nanos, run::PATIENCE_FACTOR};
-use spin::Mutex;
 
 use super::{
     hooks::Running,

@@ -9,10 +9,10 @@ use std::{
     time::Duration,
 };
 
+use crate::lock::Mutex;
 use cluster::action::CrashKeep;
 use disks::{COMMITTED_AFTER, Contents, Disk, DiskModel, Item, Name, WRITTEN_AFTER, cut};
 use harness::survival::{OtherLoss, PowerLoss, Survivors};
-use spin::Mutex;
 
 use super::{
     Inode,

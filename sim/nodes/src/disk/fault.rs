@@ -12,13 +12,12 @@ use std::{
     time::Duration,
 };
 
-use spin::Mutex;
-
 use harness::event::path_matches as matches;
 
 use super::file::SECTOR_BYTES;
 use crate::{
     event::DiskOp,
+    lock::Mutex,
     seed::{Seed, Stream},
 };
 

@@ -6,10 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use spin::Mutex;
 
 use super::{Call, Disk, Errno, Inode, fault::Fault, file::Content, names::NameStatus};
-use crate::{event::DiskOp, process::Injected, trace};
+use crate::{event::DiskOp, lock::Mutex, process::Injected, trace};
 
 /// An open file. It stays usable when its name is renamed or removed.
 #[derive(Clone)]

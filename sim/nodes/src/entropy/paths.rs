@@ -2,6 +2,8 @@
 
 use std::{os::unix::ffi::OsStrExt as _, sync::OnceLock};
 
+use crate::task::outside_process;
+
 /// The path of the running program.
 static PROGRAM: OnceLock<Vec<u8>> = OnceLock::new();
 
@@ -30,10 +32,6 @@ pub(super) enum Read {
     Refused,
 }
 
-pub(super) fn find_program() {
-    PROGRAM.get_or_init(|| std::env::current_exe().unwrap_or_default().as_os_str().as_bytes().to_vec());
-}
-
 pub(super) fn classify(path: &[u8]) -> Read {
     let is_in = |starts: &[&str]| starts.iter().any(|start| path.starts_with(start.as_bytes()));
     // `statx` has an empty path if it asks about an open file.
@@ -50,6 +48,7 @@ pub(super) fn classify(path: &[u8]) -> Read {
 fn is_for_backtraces(path: &[u8]) -> bool {
     let is_version = |part: &&[u8]| !part.is_empty() && part.iter().all(u8::is_ascii_digit);
     let extension = path.rsplit(|byte| *byte == b'.').find(|part| !is_version(part));
-    PROGRAM.get().is_some_and(|program| program == path)
+    let find = || outside_process(|| std::env::current_exe().unwrap_or_default().as_os_str().as_bytes().to_vec());
+    PROGRAM.get_or_init(find) == path
         || (path.contains(&b'.') && matches!(extension, Some(b"so" | b"dwp" | b"dwo" | b"debug")))
 }

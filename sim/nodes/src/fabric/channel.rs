@@ -12,11 +12,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use spin::Mutex;
 
 use super::{Delivery, link::LinkCell};
 use crate::{
     event::{Direction, Stamp},
+    lock::Mutex,
     process::{Incarnation, ProcessId},
     simulation::Core,
 };

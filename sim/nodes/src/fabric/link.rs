@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use spin::Mutex;
-
 use crate::{
     latency::Latency,
+    lock::Mutex,
     seed::{Seed, Stream},
 };
 

@@ -7,11 +7,10 @@ use std::{
     task::{Context, Poll},
 };
 
-use spin::Mutex;
-
 use super::{Arrival, Attempt, Backlog, Broken, Connection, Delivery, Listening};
 use crate::{
     event_queue::QueuedEvent,
+    lock::Mutex,
     process::{Incarnation, ProcessId},
     simulation::Core,
 };

@@ -3,10 +3,9 @@
 use std::{io, sync::Arc, time::Duration};
 
 use harness::failure::reports_broken_state;
-use spin::Mutex;
 
 use super::{Handle, Incarnation, Process};
-use crate::{event::Cause, event_queue::QueuedEvent, task::outside_process};
+use crate::{event::Cause, event_queue::QueuedEvent, lock::Mutex, task::outside_process};
 
 /// The time from an excused exit to the restart.
 const RESTART_DELAY: Duration = Duration::from_millis(100);

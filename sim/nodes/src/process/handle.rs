@@ -8,18 +8,17 @@ use std::{
     task::{Context, Poll},
 };
 
-use madsim::task::AbortHandle;
-
 use super::{Cell, Exit, Incarnation, Process, ProcessId};
 use crate::{
     clock::Clock,
     disk::Disk,
     event::{Cause, Event, Stamp, SystemEvent},
+    executor,
     fabric::Net,
     panics,
     seed::Stream,
     simulation::Core,
-    task::{self, TaskId, spans},
+    task::{self, TaskId},
 };
 
 /// Gives the code inside a process access to the simulation. It belongs to one incarnation.
@@ -92,7 +91,7 @@ impl Handle {
             names.lock().insert((name, self.id()));
         }
         let process = Process { core: self.core.clone(), cell: self.cell.clone() };
-        Task { abort: spawn_on(&process, &self.incarnation, name, task) }
+        Task(spawn_on(&process, &self.incarnation, name, task))
     }
 
     /// Records an event of this incarnation in the trace and returns its stamp. Returns `None` if
@@ -139,8 +138,8 @@ impl Handle {
 
     /// Sends Ctrl-C as madsim-tokio's `signal` sees it. Returns false if there is no handler, and all tasks must end.
     pub(crate) fn interrupt(&self) -> bool {
-        self.core.runtime.send_ctrl_c(self.incarnation.node.id());
-        !self.core.runtime.is_exit(self.incarnation.node.id())
+        self.core.runtime.send_ctrl_c(self.incarnation.node);
+        !self.core.runtime.is_exit(self.incarnation.node)
     }
 
     /// Ends this incarnation at once. The calling task continues until its next `await`.
@@ -161,27 +160,19 @@ impl fmt::Debug for Handle {
 
 /// A started task. It continues if this handle is dropped.
 #[derive(Debug)]
-pub struct Task {
-    abort: Option<AbortHandle>,
-}
+pub struct Task(executor::Task);
 
 impl Task {
     /// Stops the task at its next `await`.
     pub fn abort(&self) {
-        if let Some(abort) = &self.abort {
-            abort.abort();
-        }
+        self.0.abort();
     }
 
     /// Whether the task has ended.
     pub fn is_finished(&self) -> bool {
-        self.abort.as_ref().is_none_or(AbortHandle::is_finished)
+        self.0.is_finished()
     }
 }
-
-/// madsim keeps a weak reference to every task of a node. `num_tasks` removes the references to
-/// ended tasks. An incarnation calls it once per this many spawns.
-const SPAWNS_PER_SWEEP: u32 = 1024;
 
 /// Starts a task in an incarnation, unless the incarnation is dead.
 pub(super) fn spawn_on(
@@ -189,18 +180,15 @@ pub(super) fn spawn_on(
     incarnation: &Arc<Incarnation>,
     name: &'static str,
     task: Pin<Box<dyn Future<Output = ()> + Send>>,
-) -> Option<AbortHandle> {
+) -> executor::Task {
     if !incarnation.is_alive() {
         panics::catch(move || drop(task)).ok();
-        return None;
+        return executor::Task::NONE;
     }
     let number = incarnation.spawned.fetch_add(1, Ordering::Relaxed);
-    if number % SPAWNS_PER_SWEEP == SPAWNS_PER_SWEEP - 1 {
-        let _swept = process.core.runtime.metrics().num_tasks();
-    }
     let guarded =
         Guarded { process: process.clone(), incarnation: incarnation.clone(), name, number, task: Some(task) };
-    Some(spans::without_span(|| incarnation.node.spawn(guarded)).abort_handle())
+    incarnation.tasks.spawn(Box::pin(guarded))
 }
 
 /// A task of an incarnation. A panic in it, or in a destructor when it is dropped, ends the

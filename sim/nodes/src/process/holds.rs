@@ -11,7 +11,7 @@ use std::{
     task::Waker,
 };
 
-use spin::Mutex;
+use crate::lock::Mutex;
 
 use super::{Cell, Process};
 

@@ -16,12 +16,12 @@ use harness::{
     evidence::{Evidence, Row, Term},
     recorder::EventRecorder,
 };
-use spin::Mutex;
 
 use super::{costs::Counts, translate};
 use crate::{
     Handle, Observer, ProcessId, TraceStep,
     event::{Event, Stamp, SystemEvent},
+    lock::Mutex,
     process::Injected,
     task::outside_process,
 };
@@ -107,12 +107,10 @@ impl<S: System> Recorder<S> {
         };
         // The facts of a dead incarnation have no stamp.
         if let Some(at) = handle.record_with(event) {
-            let reached = || if S::MANAGES_PROCESSES { 0 } else { self.events.reached() };
-            let reached_before = reached();
-            self.events.record(node_id(handle.id()), handle.incarnation(), stamp(at), Body::Node(fact));
+            let is_checked = self.events.record_fact(node_id(handle.id()), handle.incarnation(), stamp(at), fact);
             if let Some(FactCounts { all, checked }) = self.fact_counts.get(handle.id().number() as usize) {
                 all.store(all.load(Relaxed) + 1, Relaxed);
-                checked.store(checked.load(Relaxed) + u64::from(reached() != reached_before), Relaxed);
+                checked.store(checked.load(Relaxed) + u64::from(is_checked), Relaxed);
             }
         }
     }

@@ -15,10 +15,9 @@ use harness::{
     recorder::StepRunner,
     system::Setup as _,
 };
-use spin::Mutex;
 
 use super::{Run, recorder::node_id};
-use crate::{ProcessId, disk::FaultGuard, fabric::RuleGuard};
+use crate::{ProcessId, disk::FaultGuard, fabric::RuleGuard, lock::Mutex};
 
 /// How often [`Steps::finished`] checks whether a step is left.
 const LOOK: Duration = Duration::from_millis(100);

@@ -5,9 +5,8 @@
 use std::collections::BTreeMap;
 
 use failpoints::{Points, SetError};
-use spin::Mutex;
 
-use crate::{Handle, Process};
+use crate::{Handle, Process, lock::Mutex};
 
 /// One process of a cluster. It keeps its disk, its release and its failpoints when it restarts.
 pub struct Machine {

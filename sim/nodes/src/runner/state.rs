@@ -20,7 +20,6 @@ use harness::{
     plan::Nanos,
     verdict,
 };
-use spin::Mutex;
 use tracing::Instrument as _;
 
 use super::{Machine, Times, knobs};
@@ -28,6 +27,7 @@ use crate::{
     Exit, Handle, ProcessId,
     disk::CrashKeep,
     event::Cause,
+    lock::Mutex,
     run::{Run, Steps},
     task::outside_process,
 };

@@ -38,6 +38,7 @@ impl Simulator for Kills {
             let unknown =
                 || Panic { message: "a task unwound, or killed its node".into(), location: "unknown place".into() };
             let Panic { message, location } = panics::take_last().unwrap_or_else(unknown);
+            incarnation.tasks.kill();
             // madsim holds its locks during this call.
             let end = move || process.end(&incarnation, Cause::Panicked { message, location });
             core.queue.push(core.queue.now_ns(), QueuedEvent::Call(Box::new(end)));

@@ -58,7 +58,7 @@ pub(crate) fn subscribe(log: Option<Dispatch>, evaluates_all: bool) -> DefaultGu
     dispatcher::set_default(&Dispatch::new(TaskSpans { log, evaluates_all }))
 }
 
-/// Calls `spawn`, whose task needs no span, because it announces its polls itself or belongs to no process.
+/// Calls `spawn`, whose task needs no span, because it never runs.
 pub(crate) fn without_span<T>(spawn: impl FnOnce() -> T) -> T {
     let before = SPAWNS_OWN_TASK.replace(true);
     let spawned = spawn();

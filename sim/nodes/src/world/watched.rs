@@ -1,12 +1,12 @@
 //! Runs a simulation in a process that exists only for it, and reports a task that ends that process or never yields.
 //!
-//! The run's thread has its stack at a fixed address, because hashers seed themselves from it. If a task aborts, exits
-//! or takes too long, the thread stops for good in a signal handler. The calling thread then names the task.
+//! If a task aborts, exits or takes too long, the run's thread stops for good in a signal handler. The calling thread
+//! then names the task. A process that restores its memory needs none of this, because a fork repeats such a run.
 #![allow(unsafe_code)]
 
 use std::{
     backtrace::Backtrace,
-    ffi::{c_int, c_void},
+    ffi::c_int,
     mem, ptr,
     sync::{
         OnceLock,
@@ -16,15 +16,13 @@ use std::{
     time::Duration,
 };
 
+use harness::pool::worker::{OwnProcess, layout};
+
 use crate::{
     caller, heap,
     panics::{self, Panic},
     task::{self, TaskId},
 };
-
-/// The lowest address of the stack, below the [heap]. Nothing is mapped under it, so an overflow raises SIGSEGV.
-const STACK_BASE: usize = 0x2f_0000_0000;
-pub(super) const STACK_BYTES: usize = 8 << 20;
 
 /// The stack for signal handlers. Capturing a backtrace needs a large one.
 const SIGNAL_STACK_BYTES: usize = 256 << 10;
@@ -38,7 +36,6 @@ const LOOK: Duration = Duration::from_millis(20);
 /// A task counts as stuck if it has not yielded in the last quarter of the time limit.
 const STUCK_SHARE: u32 = 4;
 
-static IS_STACK_MAPPED: OnceLock<bool> = OnceLock::new();
 static IS_STACK_TAKEN: AtomicBool = AtomicBool::new(false);
 static STOPPED: OnceLock<Stopped> = OnceLock::new();
 static BACKTRACE: OnceLock<Backtrace> = OnceLock::new();
@@ -70,18 +67,41 @@ pub(crate) enum Reason {
     Slow(Duration),
 }
 
-/// Whether [`run`] can start a thread. It cannot while another simulation uses the stack.
+/// Whether [`run`] has its stacks. Only one simulation at a time can use them.
 pub(super) fn take_stack() -> bool {
-    *IS_STACK_MAPPED.get_or_init(|| heap::map_at(STACK_BASE, STACK_BYTES)) && !IS_STACK_TAKEN.swap(true, SeqCst)
+    layout::has_stacks() && !IS_STACK_TAKEN.swap(true, SeqCst)
 }
 
-/// Calls `simulate` on a new thread, after [`take_stack`]. It must not panic.
+/// Calls `simulate` with fresh thread-local variables, after [`take_stack`]. It must not panic.
 pub(super) fn run<T: Send + 'static>(
-    limit: Option<Duration>,
+    OwnProcess { limit, is_restored }: OwnProcess,
     simulate: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Stopped> {
+    let simulate = move || {
+        let (mut simulate, mut result) = (Some(simulate), None);
+        // SAFETY: both calls below are on the thread of `layout::spawn`, and have taken the stack.
+        unsafe {
+            layout::on_run_stack(&mut || {
+                heap::own();
+                result = simulate.take().map(|simulate| simulate());
+            });
+        }
+        result.expect("the simulation has run")
+    };
+    if is_restored {
+        let result = simulate();
+        IS_STACK_TAKEN.store(false, SeqCst);
+        return Ok(result);
+    }
+
     let (sender, result) = mpsc::channel();
-    let thread = spawn(Box::new(move || drop(sender.send(simulate()))));
+    let main = move || {
+        handle_signals();
+        let _ = sender.send(simulate());
+        IS_WATCHED.set(false);
+    };
+    // SAFETY: `take_stack` has reserved the stacks.
+    let thread = unsafe { layout::spawn(Box::new(main)) };
     #[expect(clippy::disallowed_methods, reason = "this thread runs no simulation")]
     let (now, began) = (std::time::Instant::now, std::time::Instant::now());
     let (mut polls, mut polled_at) = (task::polls(), began);
@@ -114,30 +134,6 @@ pub(super) fn run<T: Send + 'static>(
             // SAFETY: the thread has not been joined.
             unsafe { libc::pthread_kill(thread, PROBE) };
         }
-    }
-}
-
-fn spawn(main: Box<dyn FnOnce() + Send>) -> libc::pthread_t {
-    extern "C" fn start(main: *mut c_void) -> *mut c_void {
-        // SAFETY: `spawn` passes this box, and gives it up.
-        let main = unsafe { Box::from_raw(main.cast::<Box<dyn FnOnce() + Send>>()) };
-        handle_signals();
-        // The first call allocates, and must not do so only with some options.
-        drop(std::thread::current());
-        heap::own();
-        main();
-        IS_WATCHED.set(false);
-        ptr::null_mut()
-    }
-
-    // SAFETY: libc fills the structures, and `take_stack` has reserved the stack for this thread.
-    unsafe {
-        let (mut thread, mut attributes) = (mem::zeroed(), mem::zeroed());
-        libc::pthread_attr_init(&mut attributes);
-        libc::pthread_attr_setstack(&mut attributes, ptr::with_exposed_provenance_mut(STACK_BASE), STACK_BYTES);
-        let error = libc::pthread_create(&mut thread, &attributes, start, Box::into_raw(Box::new(main)).cast());
-        assert_eq!(error, 0, "the host can start a thread");
-        thread
     }
 }
 

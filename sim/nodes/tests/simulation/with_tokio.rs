@@ -2,6 +2,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "the nodes do what users' code does")]
 
+#[path = "with_tokio/batches.rs"]
+mod batches;
 #[path = "with_tokio/mistakes.rs"]
 mod mistakes;
 #[path = "with_tokio/repeats.rs"]

@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    any::{AnyPlan, PlanningResult, Systems},
+    any::{AnyPlan, Generator, PlanningResult, Systems},
     campaign::{
         corpus::{
             self,
@@ -119,16 +119,21 @@ impl PlanSource {
     /// the files. The error holds a failed recording run, which the generator needed to find the points at which to
     /// inject faults.
     pub fn plan(&self, seed: u64) -> PlanningResult {
-        let mut plan = match self.plan_file_index(seed) {
+        let plan = match self.plan_file_index(seed) {
             None => self.tested.try_plan(self.tested.system.swarm(), seed, &GenerateOptions::default())?,
             Some(index) => AnyPlan { seed, recorded: None, ..self.plans[index].clone() },
         };
-        for defect in &self.defects {
-            if !plan.defects.contains(defect) {
-                plan.defects.push(defect.clone());
-            }
-        }
-        Ok(plan)
+        Ok(plan.with_defects(&self.defects))
+    }
+
+    /// Returns the generator of all plans, if a worker can use it.
+    pub fn generator(&self) -> Option<Generator> {
+        let generator = if self.is_random() {
+            self.tested.generator(&GenerateOptions::default())?
+        } else {
+            Generator { plans: self.plans.iter().map(AnyPlan::to_string).collect(), ..Generator::default() }
+        };
+        Some(Generator { added_defects: self.defects.clone(), ..generator })
     }
 
     /// Returns the index of the `--plan` file that runs with this seed, or `None` if the plans are random.

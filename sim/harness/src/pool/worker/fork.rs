@@ -21,11 +21,13 @@ const QUERY: libc::c_ulong = 0xffff_ffff;
 
 static OWN_PROCESS: OnceLock<OwnProcess> = OnceLock::new();
 
-/// A process that exists for one job, and exits after it. Its run may leave threads and memory behind.
+/// A process that exits after its job, or restores its memory. So its run may leave memory behind.
 #[derive(Clone, Copy, Debug)]
 pub struct OwnProcess {
     /// The real time after which the run should stop.
     pub limit: Option<Duration>,
+    /// Whether the job runs on the thread of [`layout::spawn`](super::layout::spawn), and may just die of any problem.
+    pub is_restored: bool,
 }
 
 impl OwnProcess {
@@ -34,24 +36,32 @@ impl OwnProcess {
         OWN_PROCESS.get().copied()
     }
 
+    /// Returns the child, or `None` in the child, which dies with the calling thread.
+    pub(super) fn fork(self) -> io::Result<Option<libc::pid_t>> {
+        let parent = std::process::id();
+        // SAFETY: the child has only this thread. The worker's other threads just wait, and hold no lock.
+        match unsafe { libc::fork() } {
+            ..0 => Err(io::Error::last_os_error()),
+            0 => {
+                // The signal is never sent if the parent died before the request.
+                if set_parent_process_death_signal(Some(Signal::KILL)).is_err() || parent_id() != parent {
+                    exit_child(exit::VOID);
+                }
+                OWN_PROCESS.get_or_init(|| self);
+                Ok(None)
+            }
+            child => Ok(Some(child)),
+        }
+    }
+
     /// Calls `run` in a child, and returns its text. If the child dies instead, this process dies in the same way.
     pub(super) fn run(self, run: impl FnOnce() -> String) -> io::Result<String> {
         let (mut reader, mut writer) = io::pipe()?;
-        let parent = std::process::id();
-        // SAFETY: the child has only this thread. The worker's other threads just wait, and hold no lock.
-        let child = unsafe { libc::fork() };
-        if child == 0 {
-            // The signal is never sent if the parent died before the request.
-            if set_parent_process_death_signal(Some(Signal::KILL)).is_err() || parent_id() != parent {
-                exit_child(exit::VOID);
-            }
-            OWN_PROCESS.get_or_init(|| self);
+        let Some(child) = self.fork()? else {
             let written = writer.write_all(run().as_bytes());
             let _ = io::stdout().flush();
             exit_child(if written.is_ok() { exit::PASSED } else { exit::VOID });
-        } else if child < 0 {
-            return Err(io::Error::last_os_error());
-        }
+        };
 
         drop(writer);
         let mut text = String::new();
@@ -65,7 +75,7 @@ impl OwnProcess {
 }
 
 /// Exits without the handlers of `atexit`, which belong to the worker. A profiling build needs them to save its counts.
-fn exit_child(status: u8) -> ! {
+pub(super) fn exit_child(status: u8) -> ! {
     // SAFETY: both functions accept any status.
     unsafe {
         if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
@@ -75,7 +85,7 @@ fn exit_child(status: u8) -> ! {
     }
 }
 
-fn wait(child: libc::pid_t) -> io::Result<ExitStatus> {
+pub(super) fn wait(child: libc::pid_t) -> io::Result<ExitStatus> {
     let mut status = 0;
     // SAFETY: the kernel fills `status`.
     while unsafe { libc::waitpid(child, &mut status, 0) } < 0 {

@@ -14,7 +14,7 @@ use super::{Fact, PAUSE, SECOND, plan, with_task};
 static CALLS: AtomicU64 = AtomicU64::new(0);
 
 /// Reports a number that depends on everything that could vary, beside activity that the trace and the report keep.
-async fn varies(env: Env<Fact>) {
+pub(super) async fn varies(env: Env<Fact>) {
     let Ok(mut listener) = env.net.listen("server").await else { return };
     let mut number = 0;
     for round in 0_usize.. {
