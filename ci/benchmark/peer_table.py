@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import resource
 import shutil
 import signal
 import statistics
@@ -11,8 +12,6 @@ import subprocess
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-
-from meter import metered
 
 SOURCES = Path(__file__).resolve().parent / "ping-pong"
 ROOT = SOURCES.parents[2]
@@ -48,8 +47,8 @@ class Variant:
 
 # Even on the slowest links of a scenario, a long run ends within the 30 seconds for which `expect` waits.
 WORKLOADS = [
-    Workload("round trips", runs=10, clients=3, trips=7_500, counts_runs=False),
-    Workload("short runs", runs=500, clients=1, trips=100, counts_runs=True),
+    Workload("round trips", runs=200, clients=3, trips=7_500, counts_runs=False),
+    Workload("short runs", runs=10_000, clients=1, trips=100, counts_runs=True),
 ]
 REENACT = Variant("Reenact", TARGET / "sim/on-reenact")
 PEERS = [
@@ -105,13 +104,14 @@ def measure(variants: list[Variant], repetitions: int) -> Rates:
 def cpu_seconds(variant: Variant, workload: Workload) -> float:
     command = variant.command(workload.runs)
     environment = os.environ | {"PING_PONG_CLIENTS": str(workload.clients), "PING_PONG_TRIPS": str(workload.trips)}
-    with tempfile.TemporaryDirectory() as name, metered(command, Path(name), environment) as running:
-        while running.goes_on():
-            pass
-        output = Path(name, "stdout").read_text() + Path(name, "stderr").read_text()
-        if running.process.returncode != 0 or f"{workload.runs} runs: {workload.runs} pass" not in output:
-            raise SystemExit(f"`{' '.join(command)}` did not pass all its runs:\n{output}")
-        return running.cpu_seconds()
+    # Unlike `task-clock`, this includes the exits of processes. Each program waits for its children.
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    with tempfile.TemporaryDirectory() as name:
+        ended = subprocess.run(command, cwd=name, env=environment, capture_output=True, text=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    if ended.returncode != 0 or f"{workload.runs} runs: {workload.runs} pass" not in ended.stdout:
+        raise SystemExit(f"`{' '.join(command)}` did not pass all its runs:\n{ended.stdout}{ended.stderr}")
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
 def print_table(variants: list[Variant], rates: Rates) -> None:

@@ -66,11 +66,10 @@ impl Request {
 pub(super) fn serve(system: &'static AnySystem, watcher: &JoinHandle<()>) -> anyhow::Result<u8> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
-    let settings: Settings = serde_json::from_str(&line)?;
     // SAFETY: both threads are alive.
     let stacks = unsafe { [libc::pthread_self(), watcher.as_pthread_t()].map(|thread| snapshot::stack_of(thread)) };
     // The child has no other threads, such as those of a test runner.
-    if let Some(child) = (OwnProcess { limit: Some(settings.limit), is_restored: true }).fork()? {
+    if let Some(child) = (OwnProcess { limit: None, is_restored: true }).fork()? {
         fork::wait(child)?;
         return Ok(exit::PASSED);
     }
@@ -79,7 +78,7 @@ pub(super) fn serve(system: &'static AnySystem, watcher: &JoinHandle<()>) -> any
     let main = move || {
         layout::keep_thread_locals();
         // The pool treats each end alike.
-        let Err(_) = run_batches(system, settings, stacks);
+        let Err(_) = run_batches(system, &line, stacks);
         fork::exit_child(exit::VOID)
     };
     anyhow::ensure!(layout::has_stacks(), "the addresses of the stacks are taken");
@@ -94,9 +93,11 @@ pub(super) fn serve(system: &'static AnySystem, watcher: &JoinHandle<()>) -> any
 
 fn run_batches(
     system: &'static AnySystem,
-    settings: Settings,
+    settings: &str,
     [first, second]: [Range<usize>; 2],
 ) -> anyhow::Result<Infallible> {
+    // A block that another thread has allocated must not be freed here, or runs would grow that thread's arena.
+    let settings: Settings = serde_json::from_str(settings)?;
     let planner = settings.generator.planner(system)?;
     let mut input = ManuallyDrop::new(File::from(io::stdin().as_fd().try_clone_to_owned()?));
     let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
