@@ -38,6 +38,7 @@ const GLOBAL_STATE: &[&str] = &[
     "sim/harness/src/pool/disks.rs",
     "sim/harness/src/pool/interrupt.rs",
     "sim/harness/src/pool/worker/fork.rs",
+    "sim/harness/src/pool/worker/layout.rs",
     "sim/seeds/src/redraw.rs",
     // These belong to one simulated process, and assembly code must be able to find them.
     "sim/shim/src/counter/copy.rs",
@@ -47,7 +48,9 @@ const GLOBAL_STATE: &[&str] = &[
     "sim/nodes/src/entropy/",
     // These answer calls that have no argument for a run, such as `malloc`, `clock_gettime` and signal handlers.
     "sim/nodes/src/clock/std_time.rs",
+    "sim/nodes/src/executor.rs",
     "sim/nodes/src/heap.rs",
+    "sim/nodes/src/lock.rs",
     "sim/nodes/src/task.rs",
     "sim/nodes/src/task/spans.rs",
     "sim/nodes/src/world/watched.rs",

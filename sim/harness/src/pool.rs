@@ -75,6 +75,9 @@ const UNCONFIRMED_NOTE: &str = "\nreenact: not reproduced: the workers that repe
 /// The note that the pool appends to a violation's standard error if it was stopped during the second run.
 const INTERRUPTED_NOTE: &str = "\nreenact: not reproduced: the second run was interrupted\n";
 
+/// The pool's threads wait if the calling thread is this far behind.
+const DELIVERIES_MAX: usize = 128;
+
 /// How often a thread that waits for a worker's reply checks whether the pool was stopped.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -143,7 +146,8 @@ pub(crate) struct Search<'a> {
     pub without_hash: bool,
     /// Returns a generator with which a worker gets the plans of the jobs, if there is one.
     pub generator: &'a (dyn Fn() -> Option<Generator> + Sync),
-    pub scenario_and_seed: &'a (dyn Fn(u64) -> (&'static str, u64) + Sync),
+    /// Returns the scenario and the seed of a job, and the hash of its steps.
+    pub origin: &'a (dyn Fn(u64) -> (&'static str, u64, u64) + Sync),
     pub will_keep: WillKeep<'a>,
 }
 
@@ -304,14 +308,14 @@ impl Pool {
                 }
                 let (mut outcomes, mut finished) = (batches.run(&batch, stop).into_iter(), Vec::new());
                 for number in batch {
-                    let done = match outcomes.next().map(|result| FinishedJob::new(number, result, String::new())) {
-                        Some(done) if !is_failure(done.result.verdict.class) && !self.is_spot_checked(number) => {
+                    let done = match outcomes.next() {
+                        Some((done, false)) if is_uneventful(done.result.verdict.class) => {
                             finished.push(done);
                             continue;
                         }
                         // A run in a fork may take long, so earlier results must not wait for it.
                         _ if !deliver(Ok(std::mem::take(&mut finished))) => break 'search,
-                        Some(done) => self.repeat_restored(worker, done, search, stop),
+                        Some((done, _)) => self.repeat_restored(worker, done, search, stop),
                         None if self.should_stop(stop) => break 'search,
                         None => self.run_job(worker, &(search.job)(number), Some(search.will_keep), stop),
                     };
@@ -335,7 +339,7 @@ impl Pool {
     ) -> std::io::Result<()> {
         let stop = &AtomicBool::new(false);
         std::thread::scope(|scope| {
-            let (sender, deliveries) = mpsc::channel();
+            let (sender, deliveries) = mpsc::sync_channel(DELIVERIES_MAX);
             for _ in 0..self.workers.max(1) {
                 let sender = sender.clone();
                 scope.spawn(move || {
@@ -368,14 +372,14 @@ impl Pool {
         stop: &AtomicBool,
     ) -> std::io::Result<Option<FinishedJob>> {
         let class = first.result.verdict.class;
-        let is_unwanted = class.is_violation() && !self.is_spot_checked(first.number) && !(search.will_keep)(&first);
-        if is_unwanted && search.without_hash {
+        let is_unwanted = class.is_violation() && first.result.trace_hash == 0 && !(search.will_keep)(&first);
+        if is_unwanted {
             return Ok(Some(FinishedJob { is_second_run_skipped: true, ..first }));
         }
 
         let mut job = Job { limit: Some(self.run_timeout), ..(search.job)(first.number) };
         job.options.without_hash = false;
-        if !is_failure(class) {
+        if is_uneventful(class) {
             let second = self.run_retrying_if_killed(worker, &job, stop)?;
             return Ok(second
                 .filter(|second| !self.was_interrupted(Some(second)))
@@ -417,7 +421,7 @@ impl Pool {
         // and a worker that died left no trace to hash.
         let lacks_hash = job.options.without_hash && first.result.trace_hash == 0 && first.result.stats.steps > 0;
         job.options.without_hash = false;
-        if lacks_hash && !matches!(first.result.verdict.class, Class::Pass | Class::Unarmed) {
+        if lacks_hash && !is_uneventful(first.result.verdict.class) {
             let hashed = self.run_job(worker, &job, search, stop)?;
             if search.is_some() && self.was_interrupted(hashed.as_ref()) {
                 return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));
@@ -569,7 +573,7 @@ impl Pool {
 }
 
 /// Sends results to the calling thread. Returns false if that has stopped the pool.
-fn deliver(deliveries: &mpsc::Sender<Delivery>, results: std::io::Result<Vec<FinishedJob>>) -> bool {
+fn deliver(deliveries: &mpsc::SyncSender<Delivery>, results: std::io::Result<Vec<FinishedJob>>) -> bool {
     let may_stop_pool = match results.as_deref() {
         Ok([]) => return true,
         Ok([.., last]) => is_failure(last.result.verdict.class),
@@ -621,6 +625,11 @@ fn describe_worker_death(status: Option<&ExitStatus>, stderr: &str) -> String {
 pub(crate) fn is_ended_by_host(verdict: &Verdict) -> bool {
     let check = verdict.check.as_str();
     verdict.class == Class::Harness && (check == WORKER_LOST || REAL_TIME_LIMIT_CHECKS.contains(&check))
+}
+
+/// Whether commands only count such a run, and neither show nor save it.
+fn is_uneventful(class: Class) -> bool {
+    matches!(class, Class::Pass | Class::Unarmed)
 }
 
 /// Whether the pool treats a verdict class as a failure: a violation, or a run without a verdict (`harness`). After

@@ -414,13 +414,18 @@ impl AnyPlan {
 
     /// Returns the typed setup. Panics if the plan does not belong to `S`.
     pub fn setup<S: System>(&self) -> &S::Setup {
-        &self.body.typed.downcast_ref::<Plan<S>>().expect("a system gets only its own plans").setup
+        &self.typed_body::<S>().setup
+    }
+
+    /// Returns the typed plan, without any changes to the fields of `self`.
+    pub(super) fn typed_body<S: System>(&self) -> &Plan<S> {
+        self.body.typed.downcast_ref().expect("a system gets only its own plans")
     }
 
     /// Returns a typed copy of the plan, including any changes to the fields of `self`. Panics if the plan does not
     /// belong to `S`.
     pub fn typed<S: System>(&self) -> Plan<S> {
-        let plan: &Plan<S> = self.body.typed.downcast_ref().expect("a system gets only its own plans");
+        let plan: &Plan<S> = self.typed_body();
         let Self { scenario, history, seed, defects, test_defects, recorded, .. } = self.clone();
         Plan { scenario, history, seed, defects, test_defects, recorded, ..plan.clone() }
     }

@@ -55,6 +55,8 @@ pub(crate) trait TypedOperations: Sync {
     fn plan_text(&self, plan: &AnyPlan) -> String;
     /// Prints each step of a plan as it appears in the plan file.
     fn step_texts(&self, plan: &AnyPlan) -> Vec<String>;
+    /// Hashes the steps and triggers of a plan.
+    fn steps_hash(&self, plan: &AnyPlan) -> u64;
     /// Returns the text that identifies the system under test, regardless of where its file is. A campaign resumes only
     /// if this text is unchanged.
     fn identity(&self, setup: &AnyPlan) -> String;
@@ -231,6 +233,13 @@ impl<S: System> TypedOperations for PhantomData<S> {
             step.write(text);
         }
         texts
+    }
+
+    fn steps_hash(&self, plan: &AnyPlan) -> u64 {
+        let plan = plan.typed_body::<S>();
+        let mut text = plan.trigger.join("\n");
+        plan.steps.iter().for_each(|step| step.write(&mut text));
+        xxhash_rust::xxh3::xxh3_64(text.as_bytes())
     }
 
     fn identity(&self, setup: &AnyPlan) -> String {

@@ -70,12 +70,17 @@ impl PlanRunner<'_> {
             running_plans.lock().insert(number, (index, planned));
             number
         });
+        let plan_of = |number| match &running_plans.lock()[&number].1 {
+            Ok(plan) => plan.clone(),
+            Err(unplanned) => unplanned.recording.clone(),
+        };
         let job = |number| {
-            let plans = running_plans.lock();
-            let plan = plans[&number].1.as_ref().unwrap_or_else(|unplanned| &unplanned.recording).clone();
-            drop(plans);
             let options = RunOptions { without_hash: self.without_hash, ..RunOptions::default() };
-            Job { options, ..Job::new(number, &plan) }
+            Job { options, ..Job::new(number, &plan_of(number)) }
+        };
+        let origin = |number| {
+            let (scenario, seed) = (self.scenario_and_seed)(number);
+            (scenario, seed, self.pool.system.typed.steps_hash(&plan_of(number)))
         };
 
         let will_keep = |done: &FinishedJob| {
@@ -85,8 +90,8 @@ impl PlanRunner<'_> {
 
         let mut held_back = BTreeMap::new();
         let (mut setup_failed, mut is_stopped) = (false, false);
-        let Self { without_hash, generator, scenario_and_seed, .. } = *self;
-        let search = Search { job: &job, without_hash, generator, scenario_and_seed, will_keep: &will_keep };
+        let Self { without_hash, generator, .. } = *self;
+        let search = Search { job: &job, without_hash, generator, origin: &origin, will_keep: &will_keep };
         self.pool.search(&mut numbers, &search, &mut |done| {
             let (index, planned) = running_plans.lock().remove(&done.number).expect("each job has a plan");
             held_back.insert(index, finish_job(planned, done));

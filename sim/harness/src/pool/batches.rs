@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    Pool, STOP_POLL_INTERVAL, Search, Worker,
+    FinishedJob, Pool, STOP_POLL_INTERVAL, Search, Worker,
     worker::batch::{ANSWER, Request, Settings},
 };
 use crate::outcome::Outcome;
@@ -30,6 +30,8 @@ pub(super) struct Batches<'a> {
     pool: &'a Pool,
     search: &'a Search<'a>,
     worker: Option<Worker>,
+    /// The number of runs that the worker has got.
+    runs: u64,
     /// The number of seeds that the next call of [`Self::run`] should get.
     pub size: usize,
     /// The number of seeds that still run in forks, because a worker has died.
@@ -43,11 +45,19 @@ impl<'a> Batches<'a> {
         // Only spot checks would show a mistake. A profiling build must keep its counters.
         let is_allowed =
             pool.system.forks_runs && pool.spot_check_one_in > 0 && std::env::var_os("LLVM_PROFILE_FILE").is_none();
-        Self { pool, search, worker: None, size: 1, pause: if is_allowed { 0 } else { usize::MAX }, last_pause: 0 }
+        Self {
+            pool,
+            search,
+            worker: None,
+            runs: 0,
+            size: 1,
+            pause: if is_allowed { 0 } else { usize::MAX },
+            last_pause: 0,
+        }
     }
 
-    /// Returns an outcome for each job number, or none at all.
-    pub(super) fn run(&mut self, numbers: &[u64], stop: &AtomicBool) -> Vec<Outcome> {
+    /// Returns a result for each job number, or none at all. Its flag says whether it is a spot check.
+    pub(super) fn run(&mut self, numbers: &[u64], stop: &AtomicBool) -> Vec<(FinishedJob, bool)> {
         if self.pause > 0 {
             self.pause -= 1;
             return Vec::new();
@@ -74,28 +84,37 @@ impl<'a> Batches<'a> {
         PATIENCE.min(self.pool.run_timeout)
     }
 
-    fn try_run(&mut self, numbers: &[u64], stop: &AtomicBool) -> Option<Vec<Outcome>> {
+    fn try_run(&mut self, numbers: &[u64], stop: &AtomicBool) -> Option<Vec<(FinishedJob, bool)>> {
         if self.worker.is_none() {
             let Some(generator) = (self.search.generator)() else {
                 self.pause = usize::MAX;
                 return None;
             };
             let settings = serde_json::to_string(&Settings { generator, limit: self.pool.run_timeout }).ok()?;
-            self.worker = Worker::spawn(self.pool, &["--batches"]).ok();
+            (self.worker, self.runs) = (Worker::spawn(self.pool, &["--batches"]).ok(), 0);
             self.ask((settings + "\n").as_bytes(), stop)?;
         }
 
-        let mut requests = Vec::new();
+        let (mut requests, mut spot_checks) = (Vec::new(), Vec::new());
         for (position, &number) in numbers.iter().enumerate() {
-            let (name, seed) = (self.search.scenario_and_seed)(number);
+            let (name, seed, steps_hash) = (self.search.origin)(number);
             let scenario = self.pool.system.scenarios.iter().position(|(other, _)| *other == name)? as u32;
-            let without_hash = self.search.without_hash && !self.pool.is_spot_checked(number);
-            let request = Request { seed, scenario, without_hash, is_last: position + 1 == numbers.len() };
-            requests.extend_from_slice(&request.to_bytes());
+            // Even a short command checks a run that follows a restore.
+            self.runs += 1;
+            let is_checked = self.runs == 2 || self.pool.is_spot_checked(number);
+            spot_checks.push(is_checked);
+            let (without_hash, is_last) = (self.search.without_hash && !is_checked, position + 1 == numbers.len());
+            let request = Request { seed, scenario, steps_hash, without_hash, is_last };
+            requests.extend_from_slice(request.to_bytes().as_flattened());
         }
+
         let answer = self.ask(&requests, stop)?;
-        let outcomes = answer.split('\t').skip(1).map(|json| Outcome::from_json(json.as_bytes()));
-        outcomes.collect::<Option<Vec<_>>>().filter(|outcomes| outcomes.len() == numbers.len())
+        let (mut outcomes, mut results) = (answer.split('\t').skip(1), Vec::with_capacity(numbers.len()));
+        for (&number, is_checked) in numbers.iter().zip(spot_checks) {
+            let outcome = Outcome::from_json(outcomes.next()?.as_bytes())?;
+            results.push((FinishedJob::new(number, outcome, String::new()), is_checked));
+        }
+        Some(results)
     }
 
     fn ask(&mut self, input: &[u8], stop: &AtomicBool) -> Option<String> {

@@ -6,11 +6,14 @@ use crate::{outcome::Outcome, pool::worker, run::RUN_TIMEOUT, verdict::Class};
 const RANDOM_ADDRESSES: &str = "\nthis host forbids turning off address randomisation, which some hashers of Rust nodes \
                                 depend on; in Docker, use `--security-opt seccomp=unconfined`";
 
-/// Combines the results of a job that first failed with trace hashing off, and was then repeated with hashing on.
-/// Returns the hashed result if the verdicts agree, or if that result already says that the run does not repeat.
+/// Combines the results of a job that first failed, perhaps with trace hashing off, and was then repeated with hashing
+/// on. Returns the hashed result if the runs agree, or if it already says that the run does not repeat.
 /// Otherwise it treats the two like any pair of runs that differ.
 pub fn reconcile_with_hashed(unhashed: FinishedJob, hashed: FinishedJob) -> FinishedJob {
-    if have_same_verdict(&unhashed.result, &hashed.result) || hashed.result.verdict.check == NOT_REPEATABLE {
+    let has_same_trace = [0, hashed.result.trace_hash].contains(&unhashed.result.trace_hash);
+    if (has_same_trace && have_same_verdict(&unhashed.result, &hashed.result))
+        || hashed.result.verdict.check == NOT_REPEATABLE
+    {
         hashed
     } else {
         reconcile(unhashed, hashed)

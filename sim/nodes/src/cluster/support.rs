@@ -1,5 +1,7 @@
 //! Finds the parts of a definition that this simulator cannot run.
 
+use std::collections::BTreeSet;
+
 use cluster::{Definition, Script, mistakes};
 use env::event::Facts;
 use harness::{
@@ -50,16 +52,24 @@ pub(super) fn check_groups<F>(cluster: &Definition<F>) -> Result<(), String> {
     }
 }
 
-/// Parses a plan of each scenario of the installed cluster, which checks the names in its steps.
+/// Parses plans of each scenario of the installed cluster, which checks the names in their steps. A batch parses none.
 pub(super) fn check_scenarios<F: Facts>() -> Result<(), String> {
-    let vocabulary = Vocabulary::of::<Declared<F>>();
+    if harness::pool::worker::is_worker() {
+        return Ok(());
+    }
+    let (vocabulary, mut shapes) = (Vocabulary::of::<Declared<F>>(), BTreeSet::new());
     for (position, (name, _)) in installed::<F>().cluster.scenarios.iter().enumerate() {
-        let plan = plans::named::<F>(position, 1, &GenerateOptions::default(), None);
-        if plan.steps.is_empty() {
-            return Err(mistakes::empty_scenario(name));
+        for seed in Script::SAMPLED_SEEDS {
+            let plan = plans::named::<F>(position, seed, &GenerateOptions::default(), None);
+            if seed == 1 && plan.steps.is_empty() {
+                return Err(mistakes::empty_scenario(name));
+            }
+            // Parsing is slow, and most seeds differ only in their times.
+            if shapes.insert(plan.steps.iter().map(|step| format!("{:?}", step.action)).collect::<String>()) {
+                let parsed = Plan::<Declared<F>>::parse(&plan.to_string(), &vocabulary);
+                parsed.map_err(|error| format!("the scenario `{name}` is invalid: {}", error.problem))?;
+            }
         }
-        let parsed = Plan::<Declared<F>>::parse(&plan.to_string(), &vocabulary);
-        parsed.map_err(|error| format!("the scenario `{name}` is invalid: {}", error.problem))?;
     }
     Ok(())
 }

@@ -45,20 +45,22 @@ pub(in crate::pool) struct Request {
     pub seed: u64,
     /// The position in the system's scenarios.
     pub scenario: u32,
+    /// The hash of the command's plan. A user's scenario may give other steps in each process.
+    pub steps_hash: u64,
     pub without_hash: bool,
     pub is_last: bool,
 }
 
 impl Request {
-    pub fn to_bytes(&self) -> [u8; 16] {
+    pub fn to_bytes(&self) -> [[u8; 8]; 3] {
         let rest = u64::from(self.scenario) << 2 | u64::from(self.without_hash) << 1 | u64::from(self.is_last);
-        (u128::from(rest) << 64 | u128::from(self.seed)).to_le_bytes()
+        [self.seed.to_le_bytes(), self.steps_hash.to_le_bytes(), rest.to_le_bytes()]
     }
 
-    fn from_bytes(bytes: [u8; 16]) -> Self {
-        let bits = u128::from_le_bytes(bytes);
-        let rest = bits >> 64;
-        Self { seed: bits as u64, scenario: (rest >> 2) as u32, without_hash: rest & 2 != 0, is_last: rest & 1 != 0 }
+    fn from_bytes([seed, steps_hash, rest]: [[u8; 8]; 3]) -> Self {
+        let (seed, steps_hash, rest) =
+            (u64::from_le_bytes(seed), u64::from_le_bytes(steps_hash), u64::from_le_bytes(rest));
+        Self { seed, scenario: (rest >> 2) as u32, steps_hash, without_hash: rest & 2 != 0, is_last: rest & 1 != 0 }
     }
 }
 
@@ -114,7 +116,7 @@ fn run_batches(
     let _ = std::hash::RandomState::new();
     // SAFETY: this is the thread of `layout::spawn`, and the other one only pauses.
     let snapshot = unsafe { Snapshot::take(&[first, second, buffer..buffer + output.capacity()])? };
-    let (mut bytes, mut is_complete) = ([0; 16], true);
+    let (mut bytes, mut is_complete) = ([[0; 8]; 3], true);
     write!(output, "\n{ANSWER}")?;
     loop {
         if is_complete {
@@ -122,9 +124,10 @@ fn run_batches(
             output.flush()?;
             output.write_all(ANSWER.as_bytes())?;
         }
-        input.read_exact(&mut bytes)?;
-        let Request { seed, scenario, without_hash, is_last } = Request::from_bytes(bytes);
+        input.read_exact(bytes.as_flattened_mut())?;
+        let Request { seed, scenario, steps_hash, without_hash, is_last } = Request::from_bytes(bytes);
         let plan = planner(system.scenarios[scenario as usize].0, seed);
+        anyhow::ensure!(system.typed.steps_hash(&plan) == steps_hash, "the command has another plan");
         super::inject_worker_defects(&plan.test_defects);
         let options = RunOptions { without_hash, ..RunOptions::default() };
         let result = system.backend.run(&plan, &options, Some(settings.limit));

@@ -107,3 +107,20 @@ fn later_runs_of_a_batch_have_the_addresses_and_hash_keys_of_a_fork() {
     });
     cluster.test_command("run pause --seeds 1..400 --jobs 1", 0, "400 pass");
 }
+
+#[test]
+fn a_batch_runs_no_other_plan_than_the_commands() {
+    let cluster = starting_with(|_| assert!(!is_restored())).scenario("varies", |plan| {
+        plan.wait(SECOND).pause("server", if is_restored() { PAUSE } else { SECOND });
+    });
+    cluster.test_command("run varies --seeds 1..5 --jobs 1", 0, "5 pass");
+}
+
+#[test]
+fn a_mistake_that_only_some_seeds_have_is_refused() {
+    let cluster = starting_with(|_| ()).scenario("rare", |plan| {
+        let is_mistaken = plan.random(0..=9) == 7;
+        plan.wait(SECOND).pause(if is_mistaken { "sever" } else { "server" }, PAUSE);
+    });
+    cluster.test_command("run rare --seeds 1..5", 2, "the scenario `rare` is invalid");
+}
