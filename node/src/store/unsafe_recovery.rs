@@ -41,6 +41,8 @@ pub enum Phase {
     },
     /// Each peer applies its log up to an index.
     Applying(SortedVectorMap<RegionId, u64>),
+    /// The step is done, and its report waits until all closed peers are destroyed.
+    Destroying,
 }
 
 /// The newest step of an unsafe recovery.

@@ -204,6 +204,7 @@ impl RaftLoop {
         let peers = &self.peers;
         match &mut self.recovery_step.phase {
             Phase::Idle => {}
+            Phase::Destroying => self.report_step(),
             Phase::ForceLeaders(regions) => {
                 regions.retain(|id| peers.get(id).is_some_and(|peer| peer.is_becoming_force_leader()));
                 if regions.is_empty() {
@@ -243,10 +244,14 @@ impl RaftLoop {
     }
 
     fn report_step(&mut self) {
+        // Without its tombstone, a closed peer would return after a crash, and overlap the region that replaces it.
+        if self.peers.values().any(|peer| peer.closing.is_some()) {
+            self.recovery_step.phase = Phase::Destroying;
+            return;
+        }
         self.recovery_step.phase = Phase::Idle;
         let (store, step) = (self.ctx.store, self.recovery_step.number);
-        let living = self.peers.values().filter(|peer| peer.closing.is_none());
-        let peers: Vec<_> = living.map(|peer| peer.recovery_report()).collect();
+        let peers: Vec<_> = self.peers.values().map(|peer| peer.recovery_report()).collect();
         let store_meta = self.services.store_meta.lock();
         let removed = store_meta.removed.iter().filter(|(id, _)| !self.peers.contains_key(id));
         let gone = removed.map(|(&region, &peer)| Gone { region, peer }).collect();
