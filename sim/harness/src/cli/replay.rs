@@ -43,7 +43,11 @@ use crate::{
     experiment::{Experiment, Rerun, Variant},
     plan::Nanos,
     pool::{FinishedJob, Pool, interrupt},
-    questions::{blame, cause_proof, diagnosis, regression_plan::RegressionPlan, regression_test::RegressionTest},
+    questions::{
+        blame, cause_proof, diagnosis,
+        regression_plan::RegressionPlan,
+        regression_test::{RegressionTest, trial::Conclusion},
+    },
     run::RunOptions,
     text::inline,
     verdict::Class,
@@ -348,9 +352,10 @@ fn run_once(
     for (((file, plan), regression), done) in args.files.iter().zip(plans).zip(regressions).zip(results) {
         // An interruption leaves some plans without a result.
         let Some(mut done) = done else { continue };
-        let differences = &all_differences[done.number as usize];
+        let position = done.number as usize;
+        let differences = &all_differences[position];
         let replayed = ReplayedRun { file, plan, regression, differences: differences.as_deref() };
-        if let Some(tested) = tested.remove(&(done.number as usize)) {
+        if let Some(tested) = tested.remove(&position) {
             let (assessment, entry) = regression::report(args, pool, &replayed, tested, done)?;
             assessments.push(assessment);
             entries.push(entry);
@@ -396,7 +401,13 @@ fn run_once(
             assessment.status = status_for_bisect(class.is_violation(), &assessment);
         }
         if args.json {
-            entries.push(json_entry(file, replayed.differences, runs.take_json(), &assessment));
+            let mut entry = json_entry(file, replayed.differences, runs.take_json(), &assessment);
+            if matches!(tests.get(position), Some(Some(_))) && assessment.status == exit::VIOLATION {
+                // The plan's own seed has decided its regression test.
+                (entry["outcome"], entry["too_weak"], entry["notes"]) =
+                    (json!(Conclusion::Fails), json!(false), json!([]));
+            }
+            entries.push(entry);
         }
         if args.bisect {
             worst = exit::worse(&PRECEDENCE, worst, assessment.status);

@@ -84,6 +84,7 @@ fn a_step_that_only_changes_a_chance_is_never_confirmed() {
 fn a_regression_test_follows_its_bug_to_another_event() {
     let steps = save_and_kill(1, "0s", "fact = 'file-written', nth = 2");
     let (folder, _) = shrunk_saver("echo >>log; echo >>a; echo >>b", "cmp a b", &steps);
+    expect(folder.line(REPLAY), 1, &[Is("/plans/0/outcome", "fails")]);
     folder.write("save", "echo >>log; echo >>log; echo >>log; echo >>a; echo >>b");
     expect(folder.line(REPLAY), 1, &[Is("/plans/0/outcome", "fails")]);
     expect(folder.line("confirm kept.toml --runs 10"), 1, &[Is("/answer", "not-fixed")]);
