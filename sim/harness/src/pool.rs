@@ -31,6 +31,7 @@ pub mod interrupt;
 mod process;
 pub mod provisional;
 mod repetition;
+mod search;
 pub mod worker;
 
 use std::{
@@ -48,14 +49,13 @@ use std::{
 
 use signal_hook::consts::SIGKILL;
 
-pub(crate) use self::process::Worker;
 use self::{
-    batches::Batches,
     disks::StateFile,
     repetition::{have_same_verdict, reconcile, reconcile_with_hashed},
 };
+pub(crate) use self::{process::Worker, search::Search};
 use crate::{
-    any::{AnyPlan, AnySystem, CutPlan, Generator},
+    any::{AnyPlan, AnySystem, CutPlan},
     outcome::Outcome,
     plan::Nanos,
     pool::worker::{Job, Reply},
@@ -138,18 +138,6 @@ pub struct Pool {
 
 /// Tells the pool whether a search will keep a violation, given its first run. The pool's threads call it.
 pub type WillKeep<'a> = &'a (dyn Fn(&FinishedJob) -> bool + Sync);
-
-/// The jobs of a search for failures, by their numbers.
-pub(crate) struct Search<'a> {
-    pub job: &'a (dyn Fn(u64) -> Job + Sync),
-    /// Whether the jobs skip the trace hash. They have no other options.
-    pub without_hash: bool,
-    /// Returns a generator with which a worker gets the plans of the jobs, if there is one.
-    pub generator: &'a (dyn Fn() -> Option<Generator> + Sync),
-    /// Returns the scenario and the seed of a job, and the hash of its steps.
-    pub origin: &'a (dyn Fn(u64) -> (&'static str, u64, u64) + Sync),
-    pub will_keep: WillKeep<'a>,
-}
 
 /// The result of one job in the pool, after any repetition that checked whether it reproduces.
 #[derive(Debug)]
@@ -289,48 +277,6 @@ impl Pool {
         })
     }
 
-    /// Runs the jobs of a search for failures. Unlike [`Pool::run`], it repeats only the violations that the caller
-    /// will keep, and delivers a violation even if its second run is interrupted.
-    pub(crate) fn search(
-        &self,
-        numbers: &mut (dyn Iterator<Item = u64> + Send),
-        search: &Search<'_>,
-        on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
-    ) -> std::io::Result<()> {
-        let numbers = Mutex::new(numbers);
-        self.on_threads(on_done, &|worker, deliver, stop| {
-            let mut batches = Batches::new(self, search);
-            'search: while !self.should_stop(stop) {
-                let batch =
-                    Vec::from_iter((&mut **numbers.lock().unwrap_or_else(PoisonError::into_inner)).take(batches.size));
-                if batch.is_empty() {
-                    break;
-                }
-                let (mut outcomes, mut finished) = (batches.run(&batch, stop).into_iter(), Vec::new());
-                for number in batch {
-                    let done = match outcomes.next() {
-                        Some((done, false)) if is_uneventful(done.result.verdict.class) => {
-                            finished.push(done);
-                            continue;
-                        }
-                        // A run in a fork may take long, so earlier results must not wait for it.
-                        _ if !deliver(Ok(std::mem::take(&mut finished))) => break 'search,
-                        Some((done, _)) => self.repeat_restored(worker, done, search, stop),
-                        None if self.should_stop(stop) => break 'search,
-                        None => self.run_job(worker, &(search.job)(number), Some(search.will_keep), stop),
-                    };
-                    if !deliver(done.map(Vec::from_iter)) {
-                        break 'search;
-                    }
-                }
-                if !deliver(Ok(finished)) {
-                    break;
-                }
-            }
-            batches.finish();
-        })
-    }
-
     /// Calls `feed` on one thread for each worker, and passes their results to `on_done`.
     fn on_threads(
         &self,
@@ -360,36 +306,6 @@ impl Pool {
             }
             Ok(())
         })
-    }
-
-    /// Repeats a failure or a spot check from a batch in a fresh process. Returns `None` if the pool was stopped, unless
-    /// the run had a violation.
-    fn repeat_restored(
-        &self,
-        worker: &mut Option<Worker>,
-        first: FinishedJob,
-        search: &Search<'_>,
-        stop: &AtomicBool,
-    ) -> std::io::Result<Option<FinishedJob>> {
-        let class = first.result.verdict.class;
-        let is_unwanted = class.is_violation() && first.result.trace_hash == 0 && !(search.will_keep)(&first);
-        if is_unwanted {
-            return Ok(Some(FinishedJob { is_second_run_skipped: true, ..first }));
-        }
-
-        let mut job = Job { limit: Some(self.run_timeout), ..(search.job)(first.number) };
-        job.options.without_hash = false;
-        if is_uneventful(class) {
-            let second = self.run_retrying_if_killed(worker, &job, stop)?;
-            return Ok(second
-                .filter(|second| !self.was_interrupted(Some(second)))
-                .map(|second| reconcile(first, second)));
-        }
-        let fresh = self.run_job(worker, &job, Some(search.will_keep), stop)?;
-        if class.is_violation() && self.was_interrupted(fresh.as_ref()) {
-            return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));
-        }
-        Ok(fresh.map(|fresh| reconcile_with_hashed(first, fresh)))
     }
 
     /// Runs a job. If it fails and `confirm_failures` is set, or if it is picked for a determinism check, runs it again

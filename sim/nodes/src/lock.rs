@@ -1,6 +1,6 @@
 //! A mutex that needs no atomic instruction in the simulation that created it.
 //!
-//! Tasks are `Send`, so the simulator's state needs locks, although one thread uses it. Real ones take a third of a run.
+//! Tasks are `Send`, so the simulator's state needs locks, although one thread uses it. Atomic ones are slow.
 #![allow(unsafe_code)]
 
 use std::{

@@ -2,7 +2,7 @@
 //! each run.
 //!
 //! Its input is one line with its [`Settings`], and then a [`Request`] for each run. It answers the settings and each
-//! batch with one line. It handles no crash, hang or output of a run, and just dies; the pool then forks for those seeds.
+//! batch with one line. It discards the output of runs. If one crashes, it just dies, and the pool uses forks.
 #![allow(unsafe_code)]
 
 use std::{

@@ -1,5 +1,5 @@
 //! Tests that the runs of a batch leave nothing behind for each other, and that a bad one harms no other.
-#![expect(unsafe_code, reason = "the nodes do what libraries do")]
+#![expect(unsafe_code, clippy::disallowed_types, reason = "the nodes do what libraries do")]
 
 use std::{
     cell::Cell,
