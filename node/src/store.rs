@@ -451,6 +451,7 @@ async fn check_membership(env: &Env, pd: &pd::Client, address: &str) -> Result<(
     let mut records = list.stores.iter().filter(|store| store.address == address).peekable();
     // A new store has data before it has a record. A deleted record leaves no address, so both then look alike.
     let is_new = records.peek().is_none() && !list.has_deleted;
+    mark!(env.points, site::NEW_STORE_MEETS_A_REFUSAL, is_new);
     if is_new || records.any(|store| store.state != placement::StoreState::Tombstone as i32) {
         return Ok(());
     }

@@ -167,6 +167,10 @@ failpoints::sites! {
         PEER_CLOSES_AS_ITS_SNAPSHOT_STARTS: Mark = "peer-closes-as-its-snapshot-starts";
         /// A removed store starts as a release that cannot read its files, or that the placement driver refuses.
         REMOVED_STORE_CANNOT_READ_ITS_FILES: Mark = "removed-store-cannot-read-its-files";
+        /// A store that has data, but no record yet, is refused its release.
+        NEW_STORE_MEETS_A_REFUSAL: Mark = "new-store-meets-a-refusal";
+        /// The report of a recovery step waits until a closed peer is destroyed.
+        REPORT_WAITS_FOR_A_CLOSED_PEER: Mark = "report-waits-for-a-closed-peer";
 
         /// A learner that is to become force leader has not got all votes in time.
         LEARNER_GOT_NO_VOTE: Mark = "learner-got-no-vote";

@@ -246,6 +246,7 @@ impl RaftLoop {
     fn report_step(&mut self) {
         // Without its tombstone, a closed peer would return after a crash, and overlap the region that replaces it.
         if self.peers.values().any(|peer| peer.closing.is_some()) {
+            mark!(self.ctx.env.points, site::REPORT_WAITS_FOR_A_CLOSED_PEER);
             self.recovery_step.phase = Phase::Destroying;
             return;
         }
