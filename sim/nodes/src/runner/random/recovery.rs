@@ -3,14 +3,20 @@
 //!
 //! Most such losses follow a history of operations, upgrades and faults. A forced recovery loses the writes that no
 //! survivor has seen, so those faults end, and the clients pause, before the loss. The rest of the plan then tests the
-//! recovered system.
+//! recovered system. The operation is called only once, so the faults during it merely delay the survivors.
 
 use harness::{
-    Seed,
+    Seed, Stream,
     plan::{Nanos, Node, Step, When},
 };
 
-use super::{Menu, episodes, members::Changes, menu::ARGUMENTS, one_of, time};
+use super::{
+    Menu, episodes,
+    faults::{self, Episode},
+    members::Changes,
+    menu::ARGUMENTS,
+    one_of, time,
+};
 use crate::runner::{Action, Operation};
 
 /// The time in which all replicas must receive the last write.
@@ -22,10 +28,16 @@ const HISTORY_FAULTS_MAX: u64 = 3;
 /// The effects of these steps would outlast a history.
 const NOT_IN_HISTORY: [&str; 2] = ["stop", "forget"];
 
+/// The faults that lose nothing, and the longest one during a recovery. A slow disk or link takes as long.
+const DELAYS: [&str; 4] = ["pause", "slow-link", "hang-disk", "hold-task"];
+const DELAY_MAX: Nanos = Nanos::millis(50);
+
 /// The steps up to the end of the recovery.
 #[derive(Default)]
 pub(super) struct Opening {
     steps: Vec<Step<Action>>,
+    /// The faults during the operation, with their times after its start.
+    delays: faults::Steps,
     /// The time until the operation begins.
     pub(super) lasting: Nanos,
 }
@@ -33,7 +45,7 @@ pub(super) struct Opening {
 impl Opening {
     /// Returns the opening that waits until the system has started.
     pub(super) fn start() -> Self {
-        Self { steps: vec![Step { when: When::At(Nanos::ZERO), action: Action::Settle {} }], lasting: Nanos::ZERO }
+        Self { steps: vec![Step { when: When::At(Nanos::ZERO), action: Action::Settle {} }], ..Self::default() }
     }
 
     /// Draws the opening of some plans, and removes its lost nodes from `menu`. The other plans get an empty one.
@@ -62,6 +74,7 @@ impl Opening {
         opening.then(Nanos::ZERO, Action::Admin { operation, node, argument });
         menu.nodes.retain(|node| !lost.contains(node));
         menu.changes = Changes::default();
+        opening.delays = draw_delays(menu, &survivors, &mut root.split("delays").stream());
         opening
     }
 
@@ -73,7 +86,7 @@ impl Opening {
 
         let lasting = Nanos(3 * horizon.0);
         steps.push(Step { when: When::At(lasting), action: Action::Heal {} });
-        let mut history = Self { steps, lasting };
+        let mut history = Self { steps, lasting, ..Self::default() };
         history.then(Nanos::ZERO, Action::Settle {});
         history
     }
@@ -105,6 +118,22 @@ impl Opening {
             };
             self.steps.push(Step { when, action });
         }
+        // The step before the operation is the last loss.
+        let delays = self.delays.into_iter();
+        self.steps.extend(delays.map(|(wait, action)| Step { when: When::After { step: last - 1, wait }, action }));
         self.steps
     }
+}
+
+fn draw_delays(menu: &Menu, survivors: &[String], stream: &mut Stream) -> faults::Steps {
+    let kinds: Vec<_> = faults::available(menu).filter(|fault| DELAYS.contains(&fault.kind)).collect();
+    let mut steps = faults::Steps::new();
+    for _ in 0..stream.below(4) {
+        let Some(fault) = stream.pick(&kinds) else { break };
+        let (victim, lasting) = (&one_of(stream, survivors), time(stream, Nanos::millis(1), DELAY_MAX));
+        let wait = time(stream, Nanos::micros(100), Nanos::millis(10));
+        let drawn = (fault.draw)(&mut Episode { menu, victim, lasting, stream });
+        steps.extend(drawn.into_iter().map(|(_, action)| (wait, action)));
+    }
+    steps
 }

@@ -229,6 +229,33 @@ fn a_forced_recovery_follows_other_operations() {
 }
 
 #[test]
+fn a_forced_recovery_meets_delays_and_no_other_faults() {
+    let cluster = |borne: &'static [&'static str]| {
+        let recover = |env: Env<Fact>, _| async move {
+            env.emit(Fact::Demoted { node: 0 });
+            env.sleep(SECOND / 50).await;
+            env.emit(Fact::Added { node: 0 });
+            io::Result::Ok(())
+        };
+        let bears_faults = move |is_recovering: &mut bool, event: Event<'_, Fact>| {
+            match (event.fact, event.simulator) {
+                (Some(Fact::Demoted { .. }), _) => *is_recovering = true,
+                (Some(Fact::Added { .. }), _) => *is_recovering = false,
+                (_, Some(SimulatorEvent::FaultInjected { kind })) if *is_recovering && !kind.as_str().contains(':') => {
+                    return check!(borne.contains(&kind.as_str()), "the recovery gives up");
+                }
+                _ => {}
+            }
+            check!(true)
+        };
+        let cluster = three_nodes().operation("recover", recover).invariant("bears-faults", || false, bears_faults);
+        cluster.tolerates([Tolerate::LostMajority("recover")])
+    };
+    cluster(&["pause", "slow-link", "hang-disk", "hold-task"]).test_command(SEARCH, 0, "200 runs");
+    cluster(&[]).test_command(SEARCH, 1, "the recovery gives up");
+}
+
+#[test]
 fn a_plan_saves_its_settings_and_shrinks_them() {
     let cluster = |sizes: [u64; 2]| {
         let node = |env, me: Me| {
