@@ -7,8 +7,8 @@
 //! repeat a sample of the passing runs, as a spot check for determinism. If a run skips the trace hash to save time and
 //! then fails, the pool repeats it twice with hashing, so that there are two hashes to compare.
 //!
-//! A search runs the seeds of a Rust system in `batches`, which share a process. Their failures and spot checks repeat
-//! in a fresh one.
+//! Searches and experiments run the plans of a Rust system in `batches`, which share a process. Their failures and spot
+//! checks repeat in a fresh one.
 //!
 //! A search (`run`, `test` or `fuzz`) does not repeat a violation that it will not keep. If it is interrupted while it
 //! repeats one, the first result stands and is marked as unconfirmed.
@@ -49,11 +49,11 @@ use std::{
 
 use signal_hook::consts::SIGKILL;
 
+pub(crate) use self::{batches::Batches, process::Worker, search::Search};
 use self::{
     disks::StateFile,
     repetition::{have_same_verdict, reconcile, reconcile_with_hashed},
 };
-pub(crate) use self::{process::Worker, search::Search};
 use crate::{
     any::{AnyPlan, AnySystem, CutPlan},
     outcome::Outcome,

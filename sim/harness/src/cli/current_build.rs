@@ -37,7 +37,7 @@ impl CurrentBuildArgs {
     /// system file.
     pub fn hint_at_saved_settings(&self, plans: &[RegressionPlan]) {
         if self.system.is_none() && plans.iter().any(|regression| regression.plan.system.needs_system_file) {
-            hint("using the settings and image tags saved in the plan; to use your current ones, add --system FILE");
+            hint("using the system file that is saved in the plan; to use your current one, add --system FILE");
         }
     }
 

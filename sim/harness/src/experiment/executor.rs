@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::{
     outcome::Outcome,
-    pool::{FinishedJob, Pool, Worker, interrupt, worker::Job},
+    pool::{Batches, FinishedJob, Pool, Worker, interrupt, worker::Job},
 };
 
 /// Performs runs in several lanes at once. During a call of the experiment, each lane has one thread.
@@ -20,10 +20,10 @@ pub trait Executor: Sync {
     fn leave(&self, _lane: usize) {}
 }
 
-/// A worker process for each lane, which starts with its first job.
+/// The worker processes of each lane, which start with their first jobs.
 pub(super) struct Workers {
     pool: Pool,
-    slots: Vec<Mutex<Option<Worker>>>,
+    slots: Vec<Mutex<(Option<Worker>, Batches)>>,
 }
 
 /// Performs one run at a time with a function, for callers that may be unable to start workers.
@@ -31,7 +31,7 @@ pub struct InProcess<F>(pub F);
 
 impl Workers {
     pub fn new(pool: Pool) -> Self {
-        Self { pool, slots: (0..pool.workers.max(1)).map(|_| Mutex::default()).collect() }
+        Self { pool, slots: (0..pool.workers.max(1)).map(|_| Mutex::new((None, Batches::for_jobs(pool)))).collect() }
     }
 }
 
@@ -41,13 +41,14 @@ impl Executor for Workers {
     }
 
     fn execute(&self, lane: usize, job: &Job, stop: &AtomicBool) -> io::Result<Option<FinishedJob>> {
-        self.pool.run_job(&mut self.slots[lane].lock(), job, None, stop)
+        let (forking, batches) = &mut *self.slots[lane].lock();
+        batches.run_job(forking, job, stop)
     }
 
     fn leave(&self, lane: usize) {
         // Linux kills the worker of another build together with the thread that started it.
         if self.pool.other_executable.is_some() {
-            self.slots[lane].lock().take().map(Worker::wait);
+            self.slots[lane].lock().0.take().map(Worker::wait);
         }
     }
 }
@@ -55,7 +56,7 @@ impl Executor for Workers {
 impl Drop for Workers {
     fn drop(&mut self) {
         for slot in &mut self.slots {
-            slot.get_mut().take().map(Worker::wait);
+            slot.get_mut().0.take().map(Worker::wait);
         }
     }
 }

@@ -2,15 +2,14 @@
 
 use std::{
     ops::ControlFlow,
-    sync::{Mutex, PoisonError, atomic::AtomicBool},
+    sync::{Mutex, PoisonError},
 };
 
 use super::{
-    FinishedJob, INTERRUPTED_NOTE, Pool, WillKeep, Worker,
-    batches::Batches,
+    FinishedJob, Pool, WillKeep,
+    batches::{Batches, Wanted},
     is_uneventful,
-    repetition::{reconcile, reconcile_with_hashed},
-    worker::Job,
+    worker::{Job, batch::Source},
 };
 use crate::any::Generator;
 
@@ -26,6 +25,13 @@ pub(crate) struct Search<'a> {
     pub will_keep: WillKeep<'a>,
 }
 
+impl Search<'_> {
+    /// Whether a run has a violation that the command neither keeps nor shows.
+    fn only_counts(&self, done: &FinishedJob) -> bool {
+        done.result.verdict.class.is_violation() && done.result.trace_hash == 0 && !(self.will_keep)(done)
+    }
+}
+
 impl Pool {
     /// Runs the jobs of a search for failures. Unlike [`Pool::run`], it repeats only the violations that the caller
     /// will keep, and delivers a violation even if its second run is interrupted.
@@ -37,15 +43,18 @@ impl Pool {
     ) -> std::io::Result<()> {
         let numbers = Mutex::new(numbers);
         self.on_threads(on_done, &|worker, deliver, stop| {
-            let mut batches = Batches::new(self, search);
+            let mut batches = Batches::new(*self);
             'search: while !self.should_stop(stop) {
                 let batch =
                     Vec::from_iter((&mut **numbers.lock().unwrap_or_else(PoisonError::into_inner)).take(batches.size));
                 if batch.is_empty() {
                     break;
                 }
-                let (mut outcomes, mut finished) = (batches.run(&batch, stop).into_iter(), Vec::new());
-                for number in batch {
+                let wanted = || batch.iter().map(|number| self.wanted(search, *number)).collect();
+                // Only spot checks would show a mistake of a batch.
+                let generator = || (self.spot_check_one_in > 0).then(search.generator)?;
+                let (mut outcomes, mut finished) = (batches.run(&wanted, &generator, stop).into_iter(), Vec::new());
+                for &number in &batch {
                     let done = match outcomes.next() {
                         Some((done, false)) if is_uneventful(done.result.verdict.class) => {
                             finished.push(done);
@@ -53,7 +62,12 @@ impl Pool {
                         }
                         // A run in a fork may take long, so earlier results must not wait for it.
                         _ if !deliver(Ok(std::mem::take(&mut finished))) => break 'search,
-                        Some((done, _)) => self.repeat_restored(worker, done, search, stop),
+                        Some((done, _)) if search.only_counts(&done) => {
+                            Ok(Some(FinishedJob { is_second_run_skipped: true, ..done }))
+                        }
+                        Some((done, _)) => {
+                            batches.repeat(worker, done, (search.job)(number), Some(search.will_keep), stop)
+                        }
                         None if self.should_stop(stop) => break 'search,
                         None => self.run_job(worker, &(search.job)(number), Some(search.will_keep), stop),
                     };
@@ -65,37 +79,13 @@ impl Pool {
                     break;
                 }
             }
-            batches.finish();
         })
     }
 
-    /// Repeats a failure or a spot check from a batch in a fresh process. Returns `None` if the pool was stopped,
-    /// unless the run had a violation.
-    fn repeat_restored(
-        &self,
-        worker: &mut Option<Worker>,
-        first: FinishedJob,
-        search: &Search<'_>,
-        stop: &AtomicBool,
-    ) -> std::io::Result<Option<FinishedJob>> {
-        let class = first.result.verdict.class;
-        let is_unwanted = class.is_violation() && first.result.trace_hash == 0 && !(search.will_keep)(&first);
-        if is_unwanted {
-            return Ok(Some(FinishedJob { is_second_run_skipped: true, ..first }));
-        }
-
-        let mut job = Job { limit: Some(self.run_timeout), ..(search.job)(first.number) };
-        job.options.without_hash = false;
-        if is_uneventful(class) {
-            let second = self.run_retrying_if_killed(worker, &job, stop)?;
-            return Ok(second
-                .filter(|second| !self.was_interrupted(Some(second)))
-                .map(|second| reconcile(first, second)));
-        }
-        let fresh = self.run_job(worker, &job, Some(search.will_keep), stop)?;
-        if class.is_violation() && self.was_interrupted(fresh.as_ref()) {
-            return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));
-        }
-        Ok(fresh.map(|fresh| reconcile_with_hashed(first, fresh)))
+    fn wanted(&self, search: &Search<'_>, number: u64) -> Option<Wanted> {
+        let (name, seed, steps_hash) = (search.origin)(number);
+        let scenario = self.system.scenarios.iter().position(|(other, _)| *other == name)? as u32;
+        let (source, without_hash) = (Source::Generated { scenario, seed, steps_hash }, search.without_hash);
+        Some(Wanted { number, source, without_hash, is_spot_checked: self.is_spot_checked(number) })
     }
 }

@@ -124,7 +124,7 @@ pub fn prove(pool: &Pool, plan: &AnyPlan, done: &mut FinishedJob, work_max: Dura
         let which = if needed == 1 { "this step" } else { "any one of these steps" };
         proof.counts = format!("{rate}, and with none of {} without {which}", counts.passes);
     } else if proof.remark.is_empty() && steps.contains(&Finding::Unknown) {
-        proof.remark = format!("{rate}, which does not suffice to confirm a step");
+        proof.remark = format!("{rate}; too few runs ended or failed to confirm a step");
     }
 
     if is_guilty_refuted && let Some(story) = &mut done.result.story {

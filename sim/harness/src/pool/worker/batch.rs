@@ -1,5 +1,5 @@
-//! The worker for batches of seeds. It generates their plans itself, and [restores](super::snapshot) its memory after
-//! each run.
+//! The worker for batches of seeds. It can generate their plans itself, and [restores](super::snapshot) its memory
+//! after each run.
 //!
 //! Its input is one line with its [`Settings`], and then a [`Request`] for each run. It answers the settings and each
 //! batch with one line. It discards the output of runs. If one crashes, it just dies, and the pool uses forks.
@@ -42,25 +42,51 @@ pub(in crate::pool) struct Settings {
 
 /// One run of a batch.
 pub(in crate::pool) struct Request {
-    pub seed: u64,
-    /// The position in the system's scenarios.
-    pub scenario: u32,
-    /// The hash of the command's plan. A user's scenario may give other steps in each process.
-    pub steps_hash: u64,
+    pub source: Source,
     pub without_hash: bool,
     pub is_last: bool,
 }
 
+/// Where the plan of a run comes from.
+pub(in crate::pool) enum Source {
+    Generated {
+        /// The position in the system's scenarios.
+        scenario: u32,
+        seed: u64,
+        /// The hash of the command's plan. A user's scenario may give other steps in each process.
+        steps_hash: u64,
+    },
+    Text(String),
+}
+
 impl Request {
-    pub fn to_bytes(&self) -> [[u8; 8]; 3] {
-        let rest = u64::from(self.scenario) << 2 | u64::from(self.without_hash) << 1 | u64::from(self.is_last);
-        [self.seed.to_le_bytes(), self.steps_hash.to_le_bytes(), rest.to_le_bytes()]
+    /// Writes three numbers, and then the plan's text if there is one. JSON would take a tenth of a short run.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        let flags = u64::from(self.without_hash) << 1 | u64::from(self.is_last);
+        let (numbers, text) = match &self.source {
+            Source::Generated { scenario, seed, steps_hash } => {
+                ([u64::from(*scenario) << 3 | flags, *seed, *steps_hash], "")
+            }
+            Source::Text(text) => ([4 | flags, text.len() as u64, 0], text.as_str()),
+        };
+        out.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+        out.extend_from_slice(text.as_bytes());
     }
 
-    fn from_bytes([seed, steps_hash, rest]: [[u8; 8]; 3]) -> Self {
-        let (seed, steps_hash, rest) =
-            (u64::from_le_bytes(seed), u64::from_le_bytes(steps_hash), u64::from_le_bytes(rest));
-        Self { seed, scenario: (rest >> 2) as u32, steps_hash, without_hash: rest & 2 != 0, is_last: rest & 1 != 0 }
+    fn read(input: &mut File) -> anyhow::Result<Self> {
+        let mut bytes = [[0; 8]; 3];
+        input.read_exact(bytes.as_flattened_mut())?;
+        let source = match bytes.map(u64::from_le_bytes) {
+            [flags, seed, steps_hash] if flags & 4 == 0 => {
+                Source::Generated { scenario: (flags >> 3) as u32, seed, steps_hash }
+            }
+            [_, length, _] => {
+                let mut text = vec![0; length as usize];
+                input.read_exact(&mut text)?;
+                Source::Text(String::from_utf8(text)?)
+            }
+        };
+        Ok(Self { source, without_hash: bytes[0][0] & 2 != 0, is_last: bytes[0][0] & 1 != 0 })
     }
 }
 
@@ -116,7 +142,7 @@ fn run_batches(
     let _ = std::hash::RandomState::new();
     // SAFETY: this is the thread of `layout::spawn`, and the other one only pauses.
     let snapshot = unsafe { Snapshot::take(&[first, second, buffer..buffer + output.capacity()])? };
-    let (mut bytes, mut is_complete) = ([[0; 8]; 3], true);
+    let mut is_complete = true;
     write!(output, "\n{ANSWER}")?;
     loop {
         if is_complete {
@@ -124,10 +150,15 @@ fn run_batches(
             output.flush()?;
             output.write_all(ANSWER.as_bytes())?;
         }
-        input.read_exact(bytes.as_flattened_mut())?;
-        let Request { seed, scenario, steps_hash, without_hash, is_last } = Request::from_bytes(bytes);
-        let plan = planner(system.scenarios[scenario as usize].0, seed);
-        anyhow::ensure!(system.typed.steps_hash(&plan) == steps_hash, "the command has another plan");
+        let Request { source, without_hash, is_last } = Request::read(&mut input)?;
+        let plan = match source {
+            Source::Text(text) => system.typed.parse(system, &text)?,
+            Source::Generated { scenario, seed, steps_hash } => {
+                let plan = planner(system.scenarios[scenario as usize].0, seed);
+                anyhow::ensure!(system.typed.steps_hash(&plan) == steps_hash, "the command has another plan");
+                plan
+            }
+        };
         super::inject_worker_defects(&plan.test_defects);
         let options = RunOptions { without_hash, ..RunOptions::default() };
         let result = system.backend.run(&plan, &options, Some(settings.limit));

@@ -14,7 +14,7 @@ use env::Env;
 use harness::pool::worker::OwnProcess;
 use sim::cluster::Cluster;
 
-use super::{Fact, PAUSE, SECOND, repeats::varies, with_any_fact, with_task};
+use super::{Fact, PAUSE, SECOND, plan, repeats::varies, with_any_fact, with_task};
 
 fn is_restored() -> bool {
     OwnProcess::current().is_some_and(|process| process.is_restored)
@@ -123,4 +123,12 @@ fn a_mistake_that_only_some_seeds_have_is_refused() {
         plan.wait(SECOND).pause(if is_mistaken { "sever" } else { "server" }, PAUSE);
     });
     cluster.test_command("run rare --seeds 1..5", 2, "the scenario `rare` is invalid");
+}
+
+#[test]
+fn an_experiment_uses_batches_and_repeats_their_failures() {
+    let (_directory, path) = plan("{ at = '1s', do = 'pause', node = 'server', for = '1s' }");
+    let replay = format!("replay {} --seeds 1..30 --jobs 1", path.display());
+    starting_with(|_| ()).test_command(&replay, 0, "0 of 30 seeds fail");
+    starting_with(|_| assert!(!is_restored())).test_command(&replay, 3, "did not repeat in a fresh process");
 }
