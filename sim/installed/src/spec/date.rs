@@ -5,8 +5,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use chrono::{DateTime, NaiveDate};
 use harness::plan::{PlanError, Spot};
+use jiff::{Timestamp, civil};
 use machine::kernel::EPOCH_NS;
 use toml::value::{Datetime, Offset};
 
@@ -48,13 +48,15 @@ fn parse(text: &str) -> Result<u64, DateError> {
         return Err(DateError::Malformed);
     };
 
-    let day = NaiveDate::from_ymd_opt(date.year.into(), date.month.into(), date.day.into());
-    let days = u64::try_from(day.ok_or(DateError::Malformed)?.to_epoch_days()).map_err(|_| DateError::OutOfRange)?;
+    // TOML has years of four digits.
+    let day = civil::Date::new(date.year as i16, date.month as i8, date.day as i8).map_err(|_| DateError::Malformed)?;
+    let since_epoch = day.duration_since(civil::date(1970, 1, 1)).as_secs();
+    let midnight = u64::try_from(since_epoch).map_err(|_| DateError::OutOfRange)?;
     let seconds_in_day = time.map_or(0, |time| {
         u64::from(time.hour) * SECONDS_PER_HOUR + u64::from(time.minute) * 60 + u64::from(time.second.unwrap_or(0))
     });
     let offset_seconds = if let Some(Offset::Custom { minutes }) = offset { i64::from(minutes) * 60 } else { 0 };
-    let seconds = (days * SECONDS_PER_DAY + seconds_in_day).saturating_add_signed(-offset_seconds);
+    let seconds = (midnight + seconds_in_day).saturating_add_signed(-offset_seconds);
 
     match u64::try_from(Duration::from_secs(seconds).as_nanos()) {
         Ok(ns) if ns >= EPOCH_NS && date.year <= YEAR_MAX => Ok(ns),
@@ -79,8 +81,8 @@ pub fn today() -> String {
 
 /// Formats a Unix time as a TOML date and time in UTC, rounded down to the hour.
 fn format_hour(seconds: u64) -> String {
-    let time = DateTime::UNIX_EPOCH + Duration::from_secs(seconds);
-    time.format("%Y-%m-%dT%H:00:00Z").to_string()
+    let time = Timestamp::UNIX_EPOCH + Duration::from_secs(seconds / SECONDS_PER_HOUR * SECONDS_PER_HOUR);
+    time.to_string()
 }
 
 /// Returns advice to set the `date` key, if `message` looks like an error about a TLS certificate that is not yet
