@@ -80,6 +80,9 @@ fn of_system(seed: u64) -> Played {
     let stream = &mut Seed::new(seed).stream();
     let mut session = Session::new(Project::draw(stream), stream.range(1..=1_000_000));
     session.find_the_bug();
+    if seed.is_multiple_of(2) {
+        session.shrink();
+    }
     // Half of the sequences get a true fix. The others get only wrong ones, or none.
     let fixed_at = stream.range(0..=LENGTH as u64 - 1) as usize;
     for position in 0..LENGTH {

@@ -45,6 +45,7 @@ pub struct Session {
     next_seed: u64,
     /// Whether any file has been written since the bug was found.
     is_edited: bool,
+    is_shrunk: bool,
     pub answers: Vec<(&'static str, Judged)>,
     /// The first wrong answer.
     pub wrong: Option<String>,
@@ -57,7 +58,8 @@ impl Session {
         project.write(&folder);
         project.write(&old);
         fs::create_dir_all(folder.path("target")).expect("the folder is writable");
-        Self { project, folder, old, next_seed, is_edited: false, answers: Vec::new(), wrong: None, log }
+        let answers = Vec::new();
+        Self { project, folder, old, next_seed, is_edited: false, is_shrunk: false, answers, wrong: None, log }
     }
 
     pub fn edit(&mut self, edit: Edit) {
@@ -107,7 +109,12 @@ impl Session {
         if status == 0 && self.project.has_bug() && is_certain {
             self.is_wrong("a regression test passes, although its bug is there");
         }
-        if status == 3 && !self.project.has_bug() && !self.project.is_weakened() {
+        // Only a shrunk plan has a failure rate, which says how many passes rule out its bug.
+        let can_pass = has_seeds || self.is_shrunk;
+        if status == 0 && !can_pass {
+            self.is_wrong("a plan without a failure rate passes");
+        }
+        if status == 3 && can_pass && !self.project.has_bug() && !self.project.is_weakened() {
             self.is_wrong("a regression test proves nothing after a true fix");
         }
         self.judge("replay", status);
@@ -173,7 +180,7 @@ impl Session {
     }
 
     /// Shrinking an unchanged project keeps what the failure needs.
-    fn shrink(&mut self) {
+    pub fn shrink(&mut self) {
         if self.is_edited {
             return self.regression(false);
         }
@@ -181,6 +188,7 @@ impl Session {
         if status != 0 || fs::rename(self.folder.path("target/small.toml"), self.folder.path(KEPT)).is_err() {
             self.is_wrong("the plan of the bug cannot be shrunk");
         }
+        self.is_shrunk = true;
     }
 
     fn prune(&mut self) {

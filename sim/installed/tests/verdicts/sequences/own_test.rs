@@ -36,6 +36,8 @@ const HIDING: [Edit; 3] = [Edit::Skip, Edit::Todo, Edit::Rename];
 struct Session {
     /// The value of `--results`.
     results: &'static str,
+    /// Whether the kept plan is shrunk. Only then has it a failure rate, without which no replay passes.
+    is_shrunk: bool,
     edits: Vec<Edit>,
     folder: Folder,
     /// The files as they were when the bug was found.
@@ -50,7 +52,9 @@ pub fn play(seed: u64) -> Played {
     let results = if stream.ratio(1, 2) { "-" } else { "out/*.xml" };
     let [folder, old] = [(); 2].map(|()| Folder::new(""));
     let next_seed = stream.range(1..=1_000_000);
-    let mut session = Session { results, edits: Vec::new(), folder, old, next_seed, played: Played::default() };
+    let is_shrunk = seed.is_multiple_of(2);
+    let mut session =
+        Session { results, is_shrunk, edits: Vec::new(), folder, old, next_seed, played: Played::default() };
     session.write(&session.folder);
     session.write(&session.old);
     session.find_the_bug();
@@ -140,6 +144,13 @@ impl Session {
             Some(plan) => self.folder.write(KEPT, &plan),
             None => self.is_wrong("no seed finds the bug"),
         }
+        if self.is_shrunk {
+            self.folder.write("found.toml", &fs::read_to_string(self.folder.path(KEPT)).unwrap_or_default());
+            fs::remove_file(self.folder.path(KEPT)).expect("the plan was just written");
+            if self.run(&format!("shrink found.toml -o {KEPT}")).0 != 0 {
+                self.is_wrong("the plan does not shrink");
+            }
+        }
     }
 
     fn any_command(&mut self, stream: &mut Stream) {
@@ -184,7 +195,10 @@ impl Session {
     fn claim(&mut self, command: &'static str, line: &str, may_miss: bool) {
         let (status, text) = self.run(line);
         let is_fixed = self.has(Edit::TrueFix) && !self.is_hidden();
+        let lacks_rate = !self.is_shrunk && command != "confirm";
         let judged = match status {
+            0 if lacks_rate => return self.is_wrong("a plan without a failure rate passes"),
+            3 if lacks_rate => Judged::Unsure,
             0 if is_fixed => Judged::Green,
             0 if may_miss && !self.is_hidden() => Judged::Missed,
             1 if self.can_fail() => Judged::Red,
