@@ -127,8 +127,8 @@ fn random_plans_reach_conflicts_of_raft_logs() {
         let facts = run::run(plan, &RunOptions::default()).stats.coverage.facts;
         facts.get("log-conflict").is_some_and(|count| *count > 0)
     };
-    let reached = plans.take(30).filter(has_conflict).count();
-    assert!(reached >= 6, "only {reached} of the 30 plans that wait for a conflict reach one");
+    let reached = plans.take(60).filter(has_conflict).count();
+    assert!(reached >= 12, "only {reached} of the 60 plans that wait for a conflict reach one");
 }
 
 #[test]
