@@ -2,20 +2,20 @@
 
 use std::{path::Path, process::ExitCode};
 
-use heed::{Database, Env, EnvOpenOptions, types::Bytes};
+use heed::{CommitOrAbort, Database, Env, EnvOpenOptions, types::Bytes};
 use storage::{Batch, Contents, Error, Storage};
 
-struct Lmdb(Env, Database<Bytes, Bytes>);
+struct Lmdb(Env, Database<'static, Bytes, Bytes>);
 
 impl Storage for Lmdb {
     #[expect(unsafe_code, reason = "heed cannot know that no other program changes the file")]
     fn open(folder: &Path) -> Result<Self, Error> {
         // SAFETY: the disk belongs to this program alone.
         let env = unsafe { EnvOpenOptions::new().map_size(64 << 20).open(folder)? };
-        let mut transaction = env.write_txn()?;
-        let database = env.create_database(&mut transaction, None)?;
-        transaction.commit()?;
-        Ok(Self(env, database))
+        let created = env.create_databases_and_commit(env.write_txn()?, |opener, transaction| {
+            opener.create_database(transaction, None).map(CommitOrAbort::<_, ()>::Commit)
+        })?;
+        Ok(Self(env, created.unwrap_commit()))
     }
 
     fn commit(&mut self, batch: &Batch) -> Result<(), Error> {
