@@ -101,6 +101,6 @@ mod tests {
         }
         metrics.count(&Fact::from(snapshot::Fact::GenerateFailed { region, peer, attempt: 0, cause: "no".into() }));
         let text = metrics.render();
-        assert!(text.lines().any(|line| line == "reenact_snapshots_building{} 2"), "{text}");
+        assert!(text.lines().any(|line| line == "reenact_snapshots_building 2"), "{text}");
     }
 }
