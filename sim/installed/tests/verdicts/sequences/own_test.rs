@@ -36,7 +36,7 @@ const HIDING: [Edit; 3] = [Edit::Skip, Edit::Todo, Edit::Rename];
 struct Session {
     /// The value of `--results`.
     results: &'static str,
-    /// Whether the kept plan is shrunk. Only then has it a failure rate, without which no replay passes.
+    /// Whether the kept plan is shrunk. `shrink` records the failure rate that a replay needs in order to pass.
     is_shrunk: bool,
     edits: Vec<Edit>,
     folder: Folder,
