@@ -26,6 +26,7 @@ pub mod activity;
 pub mod auxiliary_runs;
 mod batches;
 pub(crate) mod capacity;
+mod changed_files;
 pub mod disks;
 pub mod interrupt;
 mod process;
@@ -44,7 +45,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
         mpsc,
     },
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use signal_hook::consts::SIGKILL;
@@ -323,6 +324,7 @@ impl Pool {
         if is_spot_checked {
             job.options.without_hash = false;
         }
+        let start = SystemTime::now();
         let Some(first) = self.run_keeping_disks(worker, &job, stop)? else { return Ok(None) };
         if first.is_unconfirmed {
             return Ok(search.map(|_| first));
@@ -362,7 +364,15 @@ impl Pool {
         if search.is_some() && self.was_interrupted(second.as_ref()) {
             return Ok(Some(first.into_unconfirmed(INTERRUPTED_NOTE)));
         }
-        Ok(second.map(|second| reconcile(first, second)))
+        let Some(second) = second else { return Ok(None) };
+        let used_files = [&first, &second].map(|run| run.result.evidence.clone().take_used_files()).concat();
+        let mut done = reconcile(first, second);
+        if done.result.verdict.check == NOT_REPEATABLE
+            && let Ok(plan) = self.system.typed.parse(self.system, &job.plan)
+        {
+            changed_files::add_to_verdict(&mut done.result, &plan, &used_files, start);
+        }
+        Ok(Some(done))
     }
 
     /// Whether the repetition of a run was cut short. A job scheduler may signal every process, so after an interrupt,

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::FileExt as _,
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, UNIX_EPOCH},
@@ -76,26 +77,40 @@ fn assert_shows_difference_after(calls: u64) {
     let setup =
         format!("dd if=/dev/zero of=/dev/null bs=1 count={}; . /here/changing/file; sleep ${{n}}e-4", calls / 2);
     let system = format!("[node.db]\ncommand = '/here/keeper serve log'\nsetup = '{setup}'\n{CLIENT}");
-    let (folder, is_over) = (Folder::new(&system.replace("10s", "1s")), AtomicBool::new(false));
-    folder.write("changing/file", "n=0");
-    let (status, text) = thread::scope(|scope| {
-        // The file stands for anything of this computer that shows through.
-        scope.spawn(|| {
-            for number in (1..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                folder.write("changing/next", &format!("n={number:07}"));
-                fs::rename(folder.path("changing/next"), folder.path("changing/file")).expect("the file exists");
-                thread::sleep(Duration::from_millis(10));
-            }
-        });
-        let result = folder.run(&["determinism", "system.toml", "--seeds", "1..1"]);
-        is_over.store(true, Ordering::Relaxed);
-        result
-    });
+    let folder = Folder::new(&system.replace("10s", "1s"));
+    let (status, text) = run_while_a_file_changes(&folder, &["determinism", "system.toml", "--seeds", "1..1"]);
     let (_, found) = text.split_once(wording::FIRST_DIFFERENCE).unwrap_or_else(|| panic!("{text}"));
     let number: u64 = found.lines().next().and_then(|number| number.parse().ok()).expect("the event has a number");
     assert!(status == 3 && number > calls, "{text}");
     let is_shown = |mark| found.lines().any(|line| line.starts_with(mark) && line.contains("read = 9  \"n=00"));
     assert!(is_shown("    < ") && is_shown("    > "), "{text}");
+}
+
+#[test]
+fn a_failure_that_does_not_repeat_names_the_host_files_that_changed() {
+    let node = "[node.db]\nsetup = '. /here/constant; . /here/changing/file; sleep ${n}e-4'\n";
+    let folder = Folder::new(&format!("{node}command = '/here/keeper serve log --loses'\n{CLIENT}faults = ['kill']\n"));
+    folder.write("constant", "");
+    let output = run_while_a_file_changes(&folder, &["run", "system.toml", "--seed", "1"]);
+    expect(output, 3, &[Prints("./changing/file"), Not(&Prints("constant"))]);
+}
+
+/// Runs the program while `changing/file` keeps assigning new numbers to `n`.
+fn run_while_a_file_changes(folder: &Folder, arguments: &[&str]) -> (i32, String) {
+    let is_over = AtomicBool::new(false);
+    folder.write("changing/file", "n=0000000");
+    let file = fs::File::options().write(true).open(folder.path("changing/file")).expect("the file exists");
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for number in (1..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                file.write_all_at(format!("n={number:07}").as_bytes(), 0).expect("the file is writable");
+                thread::sleep(Duration::from_millis(10));
+            }
+        });
+        let result = folder.run(arguments);
+        is_over.store(true, Ordering::Relaxed);
+        result
+    })
 }
 
 #[test]
