@@ -5,6 +5,7 @@
 
 use std::env;
 
+#[expect(clippy::disallowed_methods, reason = "Cargo passes the target in an environment variable")]
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     if env::var("TARGET").is_ok_and(|target| target == "x86_64-unknown-linux-gnu") {
