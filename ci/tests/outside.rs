@@ -114,22 +114,9 @@ fn cargo_builds_the_server_of_the_guide() {
 }
 
 #[test]
-#[ignore = "slow: it compiles hyper and madsim-tokio"]
-fn the_tokio_service_of_the_guide_prints_what_the_guide_shows() {
-    let outside = Outside::new(Build::Cargo);
-    outside.write("Cargo.lock", include_str!("../../Cargo.lock"));
-    tokio_service(&outside);
-}
-
-#[test]
 #[ignore = "night: it compiles the newest dependencies"]
 fn cargo_builds_the_tokio_service_of_the_guide() {
     let outside = Outside::new(Build::Cargo);
-    tokio_service(&outside);
-    outside.shell("cargo check", 0);
-}
-
-fn tokio_service(outside: &Outside) {
     let first = guide();
     let page = fs::read_to_string(repository().join("docs/tokio.md")).expect("the repository has this page");
     let aliases = files(&first).filter(|(path, _)| path.starts_with(".cargo"));
@@ -137,6 +124,7 @@ fn tokio_service(outside: &Outside) {
     let command = "cargo reenact run --seeds 1..50";
     assert_shows(&page, command, &outside.shell(command, 0));
     outside.shell("cargo reenact determinism --seeds 1..20", 0);
+    outside.shell("cargo check", 0);
 
     let (_, program) = files(&page).find(|(path, _)| *path == "src/lib.rs").expect("the page has a server");
     outside.write("src/lib.rs", &program.replace("        disk.sync_dir(\"\").await?;\n", ""));

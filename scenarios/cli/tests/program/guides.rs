@@ -236,7 +236,7 @@ fn the_guide_for_compose_files_prints_what_it_shows() {
 }
 
 #[test]
-#[ignore = "slow: it needs PostgreSQL"]
+#[ignore = "night: it shrinks a failure of PostgreSQL, and confirms its fix"]
 fn the_shop_goes_from_its_failure_to_a_confirmed_fix() {
     follow("docs/fixes.md#From a failure to a regression test");
 }
@@ -248,7 +248,7 @@ fn a_flaky_test_goes_from_its_failure_to_a_confirmed_fix() {
 }
 
 #[test]
-#[ignore = "slow: it builds tokio"]
+#[ignore = "night: it builds tokio, and searches for the failure"]
 fn a_cargo_project_keeps_its_failure_as_a_test() {
     // This workspace has already downloaded the dependencies.
     follow_with(&["docs/rust.md"], &[("CARGO_NET_OFFLINE", Path::new("true")), ("CLONE", repository())]);

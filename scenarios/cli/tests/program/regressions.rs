@@ -34,6 +34,7 @@ fn a_plan_gets_ten_seeds_to_reach_its_trigger() {
 }
 
 #[test]
+#[ignore = "night: it shrinks a failure, and measures its rate"]
 fn a_shrunk_failure_has_a_confirmed_cause_and_a_test_for_other_timings() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let run = |line: &str, status| stdout(&reenact(folder.path(), &Vec::from_iter(line.split(' '))), status);

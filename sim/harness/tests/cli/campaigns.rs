@@ -144,6 +144,7 @@ fn an_interrupted_campaign_exits_with_130_and_can_be_resumed() {
 }
 
 #[test]
+#[ignore = "night: it waits for timeouts, and exhausts the memory of workers"]
 fn each_way_to_lose_a_worker_is_one_failure() {
     let folder = folder();
     let plans = ["passes.toml", "aborts.toml", "hangs.toml", "allocates.toml", "overflows-stack.toml"];

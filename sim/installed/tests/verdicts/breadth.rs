@@ -218,6 +218,7 @@ fn the_first_seeds_bring_each_kind_of_fault_to_each_situation() {
 }
 
 #[test]
+#[ignore = "night: it injects faults at many crash points"]
 fn every_crash_point_gets_a_fault_before_any_gets_its_third() {
     let start = "for name in a b c d e f g h i j k l; do mkdir -p $name; touch $name/new; mv $name/new $name/old; done";
     let folder = Folder::new(&format!(

@@ -34,6 +34,7 @@ fn causes(found: &Outcome) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "night: it searches for the causes of several failures"]
 fn each_failing_case_has_its_cause_and_a_difference_hides_no_other() {
     let differs = format!("check differs '{SIMULATED}'\n{SIMULATED} && echo ok - skips || echo 'ok - skips # SKIP'\n");
     let folder = with_cases(&format!("check passes true\n{differs}{SLEEPS}"));
@@ -209,6 +210,7 @@ fn shuffling_finds_the_earlier_case_and_removing_the_failing_one_is_no_fix() {
 }
 
 #[test]
+#[ignore = "night: its baseline is slow on purpose"]
 fn seeds_run_beside_a_slow_baseline_and_start_again_if_it_finds_a_difference() {
     let plan = "target/reenact/faults-1.toml";
     let run = |cases: &str| {

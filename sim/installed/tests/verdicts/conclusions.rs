@@ -81,6 +81,7 @@ fn a_step_that_only_changes_a_chance_is_never_confirmed() {
 }
 
 #[test]
+#[ignore = "night: it confirms several fixes"]
 fn a_regression_test_follows_its_bug_to_another_event() {
     let steps = save_and_kill(1, "0s", "fact = 'file-written', nth = 2");
     let (folder, _) = shrunk_saver("echo >>log; echo >>a; echo >>b", "cmp a b", &steps);
@@ -120,6 +121,7 @@ fn a_regression_test_follows_its_bug_to_another_time() {
 }
 
 #[test]
+#[ignore = "night: it shrinks a failure, and measures its rate"]
 fn a_regression_test_tries_each_operation_that_replaced_its_event() {
     let steps = save_and_kill(1, "0s", "fact = 'file-removed', path = 'a'");
     let (folder, _) = shrunk_saver("rm a; touch a", "test -e a", &steps);
@@ -130,6 +132,7 @@ fn a_regression_test_tries_each_operation_that_replaced_its_event() {
 }
 
 #[test]
+#[ignore = "night: it shrinks a failure, and measures its rate"]
 fn a_suggested_entry_accepts_the_original_plan_and_no_other_file() {
     let first = save_and_kill(1, "0s", "fact = 'file-removed', path = 'a'");
     let steps = format!("{first}, {}", save_and_kill(3, "1s", "fact = 'file-created', path = 'a'"));
@@ -146,6 +149,7 @@ fn a_suggested_entry_accepts_the_original_plan_and_no_other_file() {
 }
 
 #[test]
+#[ignore = "night: it runs several campaigns"]
 fn a_campaign_runs_the_regression_test_of_a_saved_failure() {
     let system = "[node.db]\ncommand = '. /here/serve; exec sleep 1d'\nready = 'true'\n\
         [run]\ntime = '1s'\nrecovery = '1s'\nfaults = ['kill']\nwithout = ['aimed-faults']\n";

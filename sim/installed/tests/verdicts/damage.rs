@@ -193,6 +193,7 @@ fn a_command_that_reads_a_damaged_file_only_reveals_the_damage() {
 }
 
 #[test]
+#[ignore = "night: it searches for the cause of a failure"]
 fn a_restart_that_loses_a_write_points_to_the_earlier_lost_file() {
     // The server drops its last writes at the third start if the power loss took away a file in `d`.
     let system = format!(

@@ -181,6 +181,7 @@ fn a_template_behind_a_link_runs_and_its_only_driver_must_meet_a_fault() {
 }
 
 #[test]
+#[ignore = "night: it needs many recording runs"]
 fn a_recording_goes_on_after_a_failure_and_reports_it() {
     let system = |known: &str| {
         format!(

@@ -75,6 +75,7 @@ fn a_kept_plan_tests_the_present_image_and_confirms_its_fix() {
 }
 
 #[test]
+#[ignore = "night: it confirms several fixes"]
 fn only_the_option_system_takes_a_changed_file() {
     let (folder, broken) = (Folder::new(""), system("command = '/here/keeper serve log --loses'", KILLS));
     keep(&folder, &broken);
@@ -127,6 +128,7 @@ fn a_replay_that_differs_names_a_new_file_beside_the_system_file() {
 }
 
 #[test]
+#[ignore = "night: it confirms several fixes"]
 fn a_changed_script_is_confirmed_only_against_its_earlier_copy() {
     let (folder, old) = (Folder::new(""), Folder::new(""));
     [&folder, &old].iter().for_each(|it| it.write("serve", "exec /here/keeper serve log --loses"));
@@ -154,6 +156,7 @@ fn no_entry_of_known_hides_the_failure_that_is_confirmed() {
 }
 
 #[test]
+#[ignore = "night: it confirms several fixes"]
 fn a_confirmation_names_the_steps_that_do_nothing_in_the_new_build() {
     let (folder, old) = (Folder::new(""), Folder::new(""));
     let serve = "while sleep 0.5; do echo ripe; done & exec /here/keeper serve log --loses";
@@ -262,6 +265,7 @@ fn a_corpus_keeps_two_causes_of_one_fingerprint_apart() {
 }
 
 #[test]
+#[ignore = "night: it runs several campaigns"]
 fn a_campaign_belongs_to_its_scripts_and_repeats_failures_with_the_present_ones() {
     let folder = Folder::new(&system("command = 'sh /here/serve'", KILLS));
     let fuzz = |more: &str| folder.line(&format!("fuzz system.toml --seeds 1..1 --no-shrink{more}"));

@@ -252,7 +252,7 @@ fn a_race_that_needs_a_long_delay_has_its_line_and_is_not_tolerated() {
 }
 
 #[test]
-#[ignore = "slow: it needs Python"]
+#[ignore = "night: it searches for the cause of a failure"]
 fn short_stalls_that_add_up_to_a_timeout_are_not_called_a_race() {
     for (class, cause) in [("Tight", "inconclusive"), ("Early", "race")] {
         let (folder, found) = study(class, 2);
@@ -271,7 +271,7 @@ fn a_deadlock_in_python_has_its_line() {
 }
 
 #[test]
-#[ignore = "slow: it needs Python"]
+#[ignore = "night: it searches for the cause of a failure"]
 fn a_race_is_not_tolerated_if_only_a_mildly_slowed_clock_has_a_result() {
     let folder = with_jobs("SlowAndPolls");
     folder.write("jobs.py", CAUSES);

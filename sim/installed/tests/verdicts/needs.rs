@@ -214,6 +214,7 @@ fn a_fix_that_makes_a_bug_rarer_is_not_confirmed() {
 }
 
 #[test]
+#[ignore = "night: it runs several campaigns"]
 fn a_corpus_resolves_and_prunes_a_failure_only_on_enough_passes_of_like_plans() {
     let folder = Folder::new(SERVER);
     let fuzz = |seeds| folder.line(&format!("fuzz system.toml --no-shrink --corpus target/c --seeds {seeds}"));

@@ -94,7 +94,7 @@ fn a_default_run_proves_nothing_if_something_that_the_file_names_never_ran() {
 }
 
 #[test]
-#[ignore = "slow: it needs 400 runs"]
+#[ignore = "night: it needs 400 runs"]
 fn a_campaign_proves_nothing_if_the_system_refuses_every_call_of_an_admin_table() {
     let system = |command: &str| {
         let admin = format!("[admin.inspect]\ncommand = '{command}'\nmay-refuse = true\n");

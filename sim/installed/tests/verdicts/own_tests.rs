@@ -35,6 +35,7 @@ pub fn project(script: &str) -> Folder {
 }
 
 #[test]
+#[ignore = "night: it shrinks a failure, and measures its rate"]
 fn a_flaky_test_is_a_plan_for_replay_shrink_enter_and_confirm() {
     let (folder, old) = (project(FLAKY), project(FLAKY));
     fs::create_dir(folder.path("target")).unwrap();

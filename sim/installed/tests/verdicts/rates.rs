@@ -39,6 +39,7 @@ fn keep_unshrunk(folder: &Folder) {
 }
 
 #[test]
+#[ignore = "night: it confirms several fixes"]
 fn a_rate_sets_the_seeds_and_replaces_the_old_build_until_the_plan_is_edited() {
     let folder = shrunk(ENDS, KILL);
     assert_eq!(expect(folder.line(REPLAY), 1, &[]).runs.len(), 1);

@@ -35,6 +35,7 @@ fn with_failure() -> Folder {
 }
 
 #[test]
+#[ignore = "night: it replays many variants of a failure"]
 fn a_pass_needs_a_line_of_the_kind_that_was_lost() {
     let folder = with_failure();
     let replay = || folder.line(&format!("replay {PLAN} --system system.toml"));
@@ -50,6 +51,7 @@ fn a_pass_needs_a_line_of_the_kind_that_was_lost() {
 }
 
 #[test]
+#[ignore = "night: it shrinks a failure, and measures its rate"]
 fn a_renamed_request_is_neither_fixed_nor_resolved() {
     let (folder, old) = (with_failure(), with_failure());
     let fuzz = |more: &str| folder.line(&format!("fuzz system.toml --no-shrink --corpus target/c {more}"));
@@ -64,6 +66,7 @@ fn a_renamed_request_is_neither_fixed_nor_resolved() {
 }
 
 #[test]
+#[ignore = "night: it replays many variants of a failure"]
 fn a_changed_setting_proves_nothing_unless_it_is_harmless() {
     let folder = with_failure();
     write_files(&folder, "");

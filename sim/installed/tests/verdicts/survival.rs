@@ -265,6 +265,7 @@ fn random_plans_find_each_switch_and_pass_the_sound_server() {
 }
 
 #[test]
+#[ignore = "night: it shrinks a failure, and measures its rate"]
 fn a_failure_shrinks_to_its_operation_and_its_fix_needs_the_check() {
     let folder = project(&system("restart", ""));
     expect(folder.line("run system.toml faults --seed 1"), 1, &[]);

@@ -73,6 +73,7 @@ fn every_command_that_judges_names_the_key() {
 }
 
 #[test]
+#[ignore = "night: it shrinks a failure, and measures its rate"]
 fn a_fix_is_not_confirmed_while_a_question_is_open() {
     let folder = Folder::new("").explaining();
     let system = keys("$(cat /here/switch)", "dump = './keeper dump $NODE'\nverify = './keeper get db k; . ./verdict'");

@@ -372,6 +372,7 @@ fn a_passing_run_prints_its_result_and_what_it_has_not_checked() {
 }
 
 #[test]
+#[ignore = "night: its server restarts many times"]
 fn a_crash_loop_shows_its_fault_and_its_first_error_once() {
     let folder = Folder::new("");
     let script = "if [ -e lock ]; then echo Error: locked by $$; exit 1; fi; touch lock";

@@ -94,6 +94,7 @@ pub fn every_switch_is_noticed(folder: &Folder, program: Option<&str>) {
 }
 
 #[test]
+#[ignore = "night: CI has these switches with a client in Python"]
 fn commands_notice_every_switch() {
     every_switch_is_noticed(&Folder::new(""), None);
 }
@@ -178,6 +179,7 @@ fn a_run_with_only_keys_says_that_it_has_no_workload() {
 }
 
 #[test]
+#[ignore = "night: it searches for the cause of a failure"]
 fn a_report_names_the_mistake_of_a_client_that_may_cause_it() {
     let add = "./keeper increase $NODE $VALUE";
     for (command, advice) in [
