@@ -215,6 +215,10 @@ impl Session {
 
     fn run(&mut self, line: &str) -> (i32, String) {
         let mut command = self.folder.command(&line.split(' ').collect::<Vec<_>>());
+        if line.starts_with("shrink ") {
+            // Otherwise it measures no failure rate.
+            command.env_remove("REENACT_SKIP_EXPLANATIONS");
+        }
         let (status, text) = Folder::finish(command.env("SHOP_TOKEN", SECRET));
         self.played.log += &format!("$ reenact {line}\n{text}status {status}\n");
         let files = [KEPT, "junit.xml"].map(|name| fs::read_to_string(self.folder.path(name)).unwrap_or_default());
