@@ -81,6 +81,23 @@ fn a_step_that_only_changes_a_chance_is_never_confirmed() {
 }
 
 #[test]
+fn a_saved_plan_fails_if_its_bug_moves_to_another_event_or_operation() {
+    for (plan, check, moved) in [
+        (include_str!("shrunk/between-writes.toml"), "cmp a b", "echo >>log; echo >>log; echo >>a; echo >>b"),
+        (include_str!("shrunk/after-removal.toml"), "test -e a", "touch new; mv a old; mv new a"),
+    ] {
+        let folder = Folder::new("");
+        for (name, text) in [("kept.toml", plan), ("check", check), ("save", moved)] {
+            folder.write(name, text);
+        }
+        let found = expect(folder.line(REPLAY), 1, &[Is("/plans/0/outcome", "fails")]);
+        assert!(found.runs.len() > 1, "the plan's own event still shows the bug: {found}");
+        folder.write("save", "echo >>log; cp a new; mv new a");
+        expect(folder.line("confirm kept.toml --runs 10"), 0, &[Is("/answer", "fixed")]);
+    }
+}
+
+#[test]
 #[ignore = "night: it confirms several fixes"]
 fn a_regression_test_follows_its_bug_to_another_event() {
     let steps = save_and_kill(1, "0s", "fact = 'file-written', nth = 2");

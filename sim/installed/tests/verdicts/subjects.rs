@@ -35,6 +35,18 @@ fn with_failure() -> Folder {
 }
 
 #[test]
+fn one_seed_proves_nothing_without_the_lost_line_or_with_another_date() {
+    let folder = with_failure();
+    let replay = || folder.line(&format!("replay {PLAN} --system system.toml --seeds 2..2"));
+    folder.write("dump", "./keeper fields db | sed /^colour/d");
+    expect(replay(), 3, &[Lacked(&["lines", "state", "colour"])]);
+    write_files(&folder, "");
+    expect(replay(), 0, &[]);
+    folder.write("system.toml", &SYSTEM.replace("2028-02-29", "2028-03-05"));
+    expect(replay(), 3, &[Lacked(&["setting", "run.date"])]);
+}
+
+#[test]
 #[ignore = "night: it replays many variants of a failure"]
 fn a_pass_needs_a_line_of_the_kind_that_was_lost() {
     let folder = with_failure();
