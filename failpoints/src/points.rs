@@ -283,10 +283,10 @@ struct SiteSlot {
     fired: AtomicU64,
     /// Whether `rule` has actions. It is read without the lock.
     armed: AtomicBool,
-    rule: Mutex<Rule>,
+    rule: Mutex<FailPoint>,
 }
 
-struct Rule {
+struct FailPoint {
     actions: Option<Actions>,
     /// How often each term was reached and fired.
     progress: Vec<Progress>,
@@ -311,7 +311,7 @@ struct Fired {
 impl SiteSlot {
     fn new(site: &'static Site, seed: u64) -> Self {
         let draws = Xoshiro256PlusPlus::seed_from_u64(split(seed, site.key()));
-        let rule = Rule { actions: None, progress: Vec::new(), version: 0, paused: Vec::new(), draws };
+        let rule = FailPoint { actions: None, progress: Vec::new(), version: 0, paused: Vec::new(), draws };
         Self {
             site,
             hits: AtomicU64::new(0),
@@ -352,7 +352,7 @@ impl SiteSlot {
         }
         let fired = {
             let mut rule = self.rule.lock();
-            let action = rule.choose()?;
+            let action = rule.eval()?;
             Fired { action, version: rule.version }
         };
         if fired.action == Action::Off {
@@ -399,9 +399,10 @@ impl SiteSlot {
     }
 }
 
-impl Rule {
-    /// The action of the first term that is ready.
-    fn choose(&mut self) -> Option<Action> {
+impl FailPoint {
+    /// The action of the first term that is ready. Runs of real processes count hits with a breakpoint on this name.
+    #[inline(never)]
+    fn eval(&mut self) -> Option<Action> {
         let terms = self.actions.as_ref()?.terms();
         for (term, progress) in terms.iter().zip(&mut self.progress) {
             progress.reached += 1;

@@ -350,6 +350,12 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
         self
     }
 
+    /// Lets the test pass although no run has tested these declarations. The summary prints the name of each.
+    pub fn exempt(mut self, names: impl IntoIterator<Item = &'static str>) -> Self {
+        self.definition.exempt.extend(names);
+        self
+    }
+
     /// Adds a named scenario. `write` adds its steps, once for each seed.
     pub fn scenario(mut self, name: &'static str, write: impl Fn(&mut Script) + Send + Sync + 'static) -> Self {
         self.definition.scenarios.push((name, Box::new(write)));

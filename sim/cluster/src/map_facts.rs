@@ -59,6 +59,7 @@ impl<F: 'static> Definition<F> {
             out_max: self.out_max,
             tolerated: self.tolerated,
             without: self.without,
+            exempt: self.exempt,
             recovers_within: self.recovers_within,
             scenarios: self.scenarios,
             regressions: self.regressions,

@@ -1,16 +1,22 @@
 //! The parts of `Cluster::test` that both simulators share.
 
+mod kept_plans;
+mod workspace;
+
 use std::{
     cell::Cell,
     ffi::OsString,
     io::Write as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, ExitStatus},
 };
 
-use serde_json::Value;
+pub use self::{
+    kept_plans::{KeptPlans, Runner},
+    workspace::Workspace,
+};
 
-/// With this many random plans, a declaration that no run has exercised keeps the test from passing.
+/// The seeds of a default test.
 pub const SEEDS: &str = "1..200";
 
 thread_local! {
@@ -59,37 +65,6 @@ impl Simulation {
     }
 }
 
-/// The workspace of the cargo that runs this test.
-#[derive(Debug)]
-pub struct Workspace {
-    /// The target directory, or `target` without a cargo.
-    pub target: PathBuf,
-    /// The names of its libraries and programs.
-    pub crates: Vec<String>,
-}
-
-impl Workspace {
-    /// Asks cargo.
-    pub fn read() -> Self {
-        let ask = |cargo| {
-            let output = Command::new(cargo).args(["metadata", "--no-deps", "--format-version=1"]).output().ok()?;
-            serde_json::from_slice::<Value>(&output.stdout).ok()
-        };
-        let metadata = std::env::var_os("CARGO").and_then(ask).unwrap_or_default();
-        let is_product = |target: &&Value| ["lib", "rlib", "bin"].map(Value::from).contains(&target["kind"][0]);
-        let targets = items(&metadata["packages"]).flat_map(|package| items(&package["targets"]));
-        let mut crates: Vec<String> =
-            targets.filter(is_product).filter_map(|target| Some(target["name"].as_str()?.replace('-', "_"))).collect();
-        crates.sort();
-        crates.dedup();
-        Self { target: metadata["target_directory"].as_str().unwrap_or("target").into(), crates }
-    }
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 /// How a command must end.
 #[derive(Clone, Copy, Debug)]
 pub struct Expectation<'a> {
@@ -118,43 +93,4 @@ impl Expectation<'_> {
         );
         assert!(output.contains(self.text), "`{line}` did not print `{}`:\n{output}", self.text);
     }
-}
-
-/// The plans in one directory of `Cluster::regressions`.
-#[derive(Debug)]
-pub struct KeptPlans {
-    /// The paths to replay.
-    pub arguments: Vec<OsString>,
-    /// A description of each plan of the other simulator.
-    pub left_out: Vec<String>,
-}
-
-impl KeptPlans {
-    /// Finds the plans for real processes, or those for madsim. `replay` reports a missing or empty directory.
-    pub fn find(directory: &Path, is_for_processes: bool) -> Self {
-        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).into_os_string();
-        let is_own = |path: &PathBuf| {
-            let text = std::fs::read_to_string(path).unwrap_or_default();
-            text.lines().any(|line| line.starts_with("tests = \"installed\"")) == is_for_processes
-        };
-        let (own, others): (Vec<_>, Vec<_>) = toml_files(directory).into_iter().partition(is_own);
-        Self {
-            arguments: if others.is_empty() {
-                vec![absolute(directory)]
-            } else {
-                own.iter().map(|it| absolute(it)).collect()
-            },
-            left_out: others.iter().map(|path| format!("the plan {}", path.display())).collect(),
-        }
-    }
-}
-
-fn toml_files(directory: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<_> = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path()).collect();
-    paths.sort();
-    let expand = |path: PathBuf| match path.is_dir() && !path.is_symlink() {
-        true => toml_files(&path),
-        false => Vec::from_iter(path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml")).then_some(path)),
-    };
-    paths.into_iter().flat_map(expand).collect()
 }

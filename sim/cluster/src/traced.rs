@@ -1,19 +1,39 @@
 //! Turns `tracing` events and JSON log lines into typed facts.
 
-use std::fmt::Debug;
+use std::{
+    fmt::{Debug, Display},
+    hash::{BuildHasherDefault, DefaultHasher},
+};
 
 use env::event::Facts;
 use runs::plan::{FactSpec, FieldKind};
 use serde_json::{Map, Value};
-use tracing_core::{Event, Field, Level, Metadata, field::Visit};
+use tracing_core::{Event, Field, Level, Metadata, callsite::Identifier, field::Visit};
 
-/// Whether the events of a place in the code can be facts. Libraries log a lot below `info`, and a message is known
-/// only after it was formatted. So such an event must have the fields of some fact.
-pub fn may_be_fact(metadata: &Metadata<'_>, kinds: &[FactSpec]) -> bool {
-    let has_fields = |kind: &FactSpec| {
-        !kind.fields.is_empty() && kind.fields.iter().all(|(name, _)| metadata.fields().field(name).is_some())
-    };
-    metadata.is_event() && (*metadata.level() <= Level::INFO || kinds.iter().any(has_fields))
+/// A shorter word, such as `the`, does not make two messages alike.
+const TELLING_WORD_LETTERS_MIN: usize = 4;
+
+/// The places in the code below `info` whose first event was no fact. Libraries log a lot there, and a message is known
+/// only after it was formatted.
+#[derive(Debug, Default)]
+#[expect(clippy::disallowed_types, reason = "its items have no order, and nothing iterates over it")]
+pub struct RuledOut(std::collections::HashSet<Identifier, BuildHasherDefault<DefaultHasher>>);
+
+impl RuledOut {
+    /// Whether the events of a place in the code can be facts.
+    pub fn may_be_fact(&self, metadata: &Metadata<'_>, kinds: &[FactSpec]) -> bool {
+        let has_fields = |kind: &FactSpec| {
+            !kind.fields.is_empty() && kind.fields.iter().all(|(name, _)| metadata.fields().field(name).is_some())
+        };
+        *metadata.level() <= Level::INFO || kinds.iter().any(has_fields) || !self.0.contains(&metadata.callsite())
+    }
+
+    /// Notes that a place had an event that is no fact.
+    pub fn insert(&mut self, metadata: &Metadata<'_>) {
+        if *metadata.level() > Level::INFO {
+            self.0.insert(metadata.callsite());
+        }
+    }
 }
 
 /// The contents of an event.
@@ -31,6 +51,18 @@ impl Line {
         let mut line = Self::default();
         event.record(&mut line);
         line
+    }
+
+    /// Whether this line, which is no fact, may be one of this kind whose message was changed.
+    pub fn resembles(&self, kind: &FactSpec) -> bool {
+        let (message, name) = (self.message.to_lowercase(), kind.name.to_lowercase());
+        let has_fields = !kind.fields.is_empty() && kind.fields.iter().all(|(name, _)| self.fields.contains_key(*name));
+        let has_only_fields = has_fields && self.fields.len() == kind.fields.len();
+        let mut words = name.split([' ', '-', '_']).filter(|word| word.len() >= TELLING_WORD_LETTERS_MIN);
+        message.trim_matches(|letter: char| !letter.is_alphanumeric()) == name
+            || (has_only_fields && kind.fields.len() > 1)
+            || (has_fields && words.any(|word| message.contains(word)))
+            || (name.contains(' ') && message.contains(&name))
     }
 
     fn add(&mut self, field: &Field, value: Value) {
@@ -59,7 +91,8 @@ impl Visit for Line {
     }
 }
 
-/// Returns the fact of this kind. A number may be written as text, as `term = %term` does, and the reverse.
+/// Returns the fact of this kind. A number may be written as text, as `term = %term` does, and the reverse. Only
+/// a field whose type is an `Option` may be missing.
 pub fn to_fact<F: Facts>(kind: &FactSpec, mut fields: Map<String, Value>) -> Result<F, String> {
     for (name, field_kind) in &kind.fields {
         let Some(value) = fields.get_mut(*name) else { continue };
@@ -71,5 +104,13 @@ pub fn to_fact<F: Facts>(kind: &FactSpec, mut fields: Map<String, Value>) -> Res
     }
     fields.insert("fact".to_owned(), kind.name.into());
     let fields = Value::Object(fields);
-    F::deserialize(&fields).map_err(|error| format!("{fields} does not match its row in `facts!`: {error}"))
+    let mismatch = |why: &dyn Display| format!("{fields} does not match its row in `facts!`: {why}");
+    let fact = F::deserialize(&fields).map_err(|error| mismatch(&error))?;
+
+    // The fields in the second braces have defaults, so that older event files open.
+    let Ok(Value::Object(all)) = serde_json::to_value(&fact) else { return Ok(fact) };
+    match all.iter().find(|(name, value)| !value.is_null() && fields.get(name).is_none()) {
+        Some((name, _)) => Err(mismatch(&format!("missing field `{name}`"))),
+        None => Ok(fact),
+    }
 }

@@ -108,8 +108,8 @@ pub struct Reference {
     pub text: String,
     /// The name of the variable.
     pub name: String,
-    /// The file that can have it.
-    pub file: PathBuf,
+    /// The file that can have it, if any.
+    pub file: Option<PathBuf>,
     /// Whether the environment can have it, too.
     pub is_of_environment: bool,
     /// Its present value.
@@ -136,9 +136,12 @@ pub fn references(text: &str, base: &Path, environment: &Variables) -> Vec<Refer
         if outline.is_none() && (known.len() != 4 || !known.bytes().all(|byte| byte.is_ascii_hexdigit())) {
             return None;
         }
-        let (file, is_of_environment) = (clean(&base.join(unescaped(file)?)), kind == OF_ENVIRONMENT);
-        let outer = if clean(&base.join(".env")) == file { environment } else { &outer };
-        let of_file = files.entry(file.clone()).or_insert_with(|| read(&file, outer)).get(name);
+        let is_of_environment = kind == OF_ENVIRONMENT;
+        let file = Some(unescaped(file)?).filter(|file| !file.is_empty()).map(|file| clean(&base.join(file)));
+        let of_file = file.as_ref().and_then(|file| {
+            let outer = if clean(&base.join(".env")) == *file { environment } else { &outer };
+            files.entry(file.clone()).or_insert_with(|| read(file, outer)).get(name)
+        });
         let value = environment.get(name).filter(|_| is_of_environment).or(of_file).cloned();
         Some(Reference { text: text.to_owned(), name: name.to_owned(), file, is_of_environment, value, outline })
     };

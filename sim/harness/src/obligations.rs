@@ -10,15 +10,73 @@ use serde::Serialize;
 
 use crate::{
     any::AnySystem,
+    campaign::coverage::Totals,
     evidence::{self, Row, Term},
     text::{counted, inline},
 };
 
-/// The number of runs that `run` gives each scenario by default. Fewer may miss anything by chance.
-pub const DEFAULT_RUNS: u64 = 20;
+/// The number of runs that `run` gives each scenario by default.
+const DEFAULT_RUNS: u64 = 20;
 
-/// The number of runs after which a campaign must have reached even a rare step.
+/// The number of runs after which a search must have reached even what no plan can aim at.
 pub const CAMPAIGN_RUNS: u64 = 200;
+
+/// A search that has not met an obligation goes on for up to this many further budgets.
+pub(crate) const EXTRA_BUDGETS: u64 = 2;
+
+/// The kinds of terms that are exempted by their kind, because their first name is a group or a number.
+const EXEMPTED_BY_KIND: [&str; 3] = ["upgrade", "rollback", "copy-count"];
+
+/// The seeds repeat their aims with at least this period. Any default search and its further seeds span one.
+const AIM_PERIOD_MIN: u64 = (1 + EXTRA_BUDGETS) * DEFAULT_RUNS;
+
+/// The place of a seed in the schedule by which every second random plan aims at a declaration, until each had a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AimTurn {
+    /// The number of complete passes through the declarations before this seed.
+    pub passes: u64,
+    /// The number of declarations that had their turn in the current pass.
+    pub earlier: usize,
+    /// Whether this seed aims at the next one.
+    pub is_aimed: bool,
+}
+
+impl AimTurn {
+    /// Returns the place of `seed` if there are this many declarations.
+    pub fn of(seed: u64, declarations: usize) -> Self {
+        let period = AIM_PERIOD_MIN.max(2 * declarations as u64);
+        let (passes, offset) = (seed.wrapping_sub(1) / period, (seed.wrapping_sub(1) % period) as usize);
+        Self { passes, earlier: declarations.min(offset / 2), is_aimed: offset % 2 == 1 && offset / 2 < declarations }
+    }
+}
+
+/// Returns how many whole default searches the runs amount to. With 0, they are a spot check.
+pub(crate) fn default_searches(totals: &Totals) -> u64 {
+    let by_runs = totals.by_scenario.values().map(|(runs, _)| runs / DEFAULT_RUNS);
+    let by_work = totals.evidence.rows().filter_map(|(row, _)| match row {
+        Row::DefaultWork(work) => totals.steps.checked_div(*work),
+        _ => None,
+    });
+    by_runs.chain(by_work).max().unwrap_or(0)
+}
+
+/// Whether the user exempts the obligations and properties with this name.
+pub(crate) fn is_exempt(evidence: &evidence::Evidence, name: &str) -> bool {
+    evidence.count(&Row::Exempt(name.to_owned())) > 0
+}
+
+/// Returns the declared properties if none of them had anything to check, and otherwise nothing.
+pub(crate) fn idle_properties(evidence: &evidence::Evidence) -> Vec<String> {
+    let mut idle = Vec::new();
+    for (row, _) in evidence.rows() {
+        match row {
+            Row::Property(_, true) => return Vec::new(),
+            Row::Property(name, false) if !is_exempt(evidence, name) => idle.push(name.clone()),
+            _ => {}
+        }
+    }
+    idle
+}
 
 /// Something that a system file declares and that at least one run must exercise, such as a fault or an admin command,
 /// together with its state after a set of runs.
@@ -71,6 +129,12 @@ impl ObligationState {
 }
 
 impl Obligation {
+    /// Returns the name by which the user exempts it.
+    pub fn exempt_name(&self) -> &str {
+        let (kind, name) = (self.term.kind(), self.term.name(0));
+        if name.is_empty() || EXEMPTED_BY_KIND.contains(&kind) { kind } else { name }
+    }
+
     /// Returns the state and the subject without line breaks, as in "not checked: the fault `kill`".
     pub fn title(&self) -> String {
         format!("{}: {}", self.state.label(), inline(&self.subject))
@@ -143,20 +207,21 @@ pub(crate) fn from_evidence(system: &AnySystem, evidence: &evidence::Evidence) -
     obligations
 }
 
-/// Returns the parts of the system file that must be exercised, but that a run showed to be impossible to exercise.
-/// They make a command exit with status 3.
-pub(crate) fn impossible(obligations: &[Obligation]) -> impl Iterator<Item = &Obligation> {
-    obligations.iter().filter(|obligation| obligation.state == ObligationState::CannotBeMet)
+/// Returns the obligations that a run showed to be impossible to meet, unless they are exempt.
+pub(crate) fn impossible<'a>(obligations: &'a [Obligation], evidence: &evidence::Evidence) -> Vec<&'a Obligation> {
+    let is_impossible = |it: &&Obligation| it.state == ObligationState::CannotBeMet;
+    obligations.iter().filter(is_impossible).filter(|it| !is_exempt(evidence, it.exempt_name())).collect()
 }
 
-/// Returns the unmet obligations that the system file names explicitly, and that enough runs could have met.
+/// Returns the unmet obligations that a search of the default size owes.
 pub(crate) fn overdue<'a>(obligations: &'a [Obligation], evidence: &evidence::Evidence) -> Vec<&'a Obligation> {
     let is_due = |obligation: &Obligation| {
         evidence.rows().any(
             |(row, runs)| matches!(row, Row::Required(term, runs_min) if *term == obligation.term && runs >= *runs_min),
         )
     };
-    obligations.iter().filter(|obligation| obligation.state == ObligationState::Unmet && is_due(obligation)).collect()
+    let unmet = obligations.iter().filter(|obligation| obligation.state == ObligationState::Unmet);
+    unmet.filter(|it| is_due(it) && !is_exempt(evidence, it.exempt_name())).collect()
 }
 
 /// Returns summary lines that name each part of the system file that no run exercised, such as a fault or an admin
@@ -237,8 +302,18 @@ mod tests {
             summary_lines(&obligations),
             ["cannot be checked: c (never)", "not checked: b (frequent)", sum_line]
         );
-        assert_eq!((impossible(&obligations).count(), obligations[2].runs_met), (1, 1));
+        assert_eq!((impossible(&obligations, &<_>::default()).len(), obligations[2].runs_met), (1, 1));
         assert!(summary_lines(&sum_up(&[])).is_empty());
+    }
+
+    #[test]
+    fn each_declaration_gets_one_seed_of_any_default_search_with_its_further_seeds() {
+        for first in [1, 1_000] {
+            let turns = (first..first + 60).map(|seed| AimTurn::of(seed, 7)).filter(|turn| turn.is_aimed);
+            let mut aims: Vec<usize> = turns.map(|turn| turn.earlier).collect();
+            aims.sort_unstable();
+            assert_eq!(aims, [0, 1, 2, 3, 4, 5, 6]);
+        }
     }
 
     #[test]

@@ -273,6 +273,11 @@ impl LogTail {
         Some(self.with_later_cause(reason))
     }
 
+    /// Whether the tail contains an error from `since_ns` or later.
+    pub fn has_error_since(&self, since_ns: u64) -> bool {
+        self.lines.iter().any(|line| line.at_ns >= since_ns && reports_error(&line.text))
+    }
+
     /// Whether the tail contains the first line of a Go or Rust panic, even without the rest of a [`CrashReport`].
     pub fn has_panic(&self) -> bool {
         let is_panic = |line: &str| {

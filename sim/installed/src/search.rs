@@ -30,12 +30,14 @@
 //! | `shapes` | the families for a machine that lags, and for operations that overlap |
 //! | `rotation`, `sweeps` | the families for repeated leader changes and for power loss sweeps |
 //! | `declared_faults` | the family for a node's failpoints and new addresses |
+//! | `declarations` | the family that aims at each upgrade, damage, failpoint, optional fault and admin table |
 //! | `named` | the plans of `[scenario.NAME]` tables |
 //! | `tours` | the family that runs all admin tables in one plan |
 //! | `survival`, `operations` | plans that compare the state before and after a fault, and the operations that they apply |
 
 mod builder;
 mod chain;
+mod declarations;
 mod declared_faults;
 mod delays;
 mod delivery;
@@ -70,6 +72,7 @@ use harness::{
 
 use self::{
     builder::PlanBuilder,
+    declarations::SeedUse,
     delivery::generate_delivery_knobs,
     families::{ChoicePolicy, Family, Turn},
     focus::Focus,
@@ -292,22 +295,43 @@ impl Planner {
         let focus = self.focus.clone().unwrap_or_else(|| Focus::for_subject(subject));
         let request = PlanRequest { scenario, seed, root, admin, subject, focus, options };
 
-        match survival::plan_kind(&self.system, seed) {
-            None => self.generate_family_plan(&request, seed),
-            Some((PlanKind::Family, number)) => self.generate_family_plan(&request, number.wrapping_add(1)),
-            Some((PlanKind::Clients, _)) if self.is_for_compare => self.generate_family_plan(&request, seed),
+        let has_declarations = subject.is_none() && self.focus.is_none() && !self.is_for_compare;
+        let seed_use = if has_declarations {
+            self.on_largest(&request, |builder| builder.seed_use(seed))
+        } else {
+            SeedUse::Other(seed)
+        };
+        let position = match seed_use {
+            SeedUse::Declaration(number) => {
+                return self.generate_family_plan(&request, seed, Some((Family::Declaration, number)));
+            }
+            SeedUse::Other(position) => position,
+        };
+        match survival::plan_kind(&self.system, position) {
+            None => self.generate_family_plan(&request, position, None),
+            Some((PlanKind::Family, number)) => self.generate_family_plan(&request, number.wrapping_add(1), None),
+            Some((PlanKind::Clients, _)) if self.is_for_compare => self.generate_family_plan(&request, seed, None),
             Some((kind, number)) => self.generate_survival_plan(&request, kind, number),
         }
     }
 
-    /// Generates a plan with the family (generation strategy) that `position` selects, such as long rounds or
-    /// rotations.
-    ///
-    /// `position` counts the seeds that go to the families, from 1. It equals the seed unless some seeds go to plans
-    /// that compare the output of a `survives` invariant.
-    fn generate_family_plan(&self, request: &PlanRequest<'_>, position: u64) -> GeneratedPlan {
+    /// Asks a builder for the configuration with the most machines, which decides what plans can do.
+    fn on_largest<T>(&self, request: &PlanRequest<'_>, ask: impl FnOnce(&PlanBuilder<'_>) -> T) -> T {
+        let has_most_machines = true;
+        let largest = self.system.with_picked_values(|choice| choice.extreme_count_index(has_most_machines));
+        ask(&PlanBuilder::new(&largest, largest.limits.time, self.recordings.view(), request.root.stream()))
+    }
+
+    /// Generates a plan with the `chosen` family and number, or else with those that `position` selects. `position`
+    /// counts the seeds that go to the families, from 1.
+    fn generate_family_plan(
+        &self,
+        request: &PlanRequest<'_>,
+        position: u64,
+        chosen: Option<(Family, u64)>,
+    ) -> GeneratedPlan {
         let recordings = self.recordings.view();
-        let turn = self.turn_at(request, position, &recordings);
+        let turn = self.turn_at(request, position, chosen, &recordings);
         let system = self.system_for_turn(request, &turn);
 
         let mut plan = request.empty_plan(&system);
@@ -387,16 +411,20 @@ impl Planner {
     }
 
     /// Selects the family (generation strategy) for the plan at `position`, and for short rounds also the faults that
-    /// they inject. The system's configuration with the most machines decides which families are available.
-    fn turn_at<'a>(&'a self, request: &'a PlanRequest<'_>, position: u64, recordings: &RecordingsView<'a>) -> Turn<'a> {
+    /// they inject.
+    fn turn_at<'a>(
+        &'a self,
+        request: &'a PlanRequest<'_>,
+        position: u64,
+        chosen: Option<(Family, u64)>,
+        recordings: &RecordingsView<'a>,
+    ) -> Turn<'a> {
         if self.is_for_compare {
             return Turn::new(Family::UnaimedRounds, position, request.subject, &request.focus, recordings);
         }
 
-        let has_most_machines = true;
-        let largest = self.system.with_picked_values(|choice| choice.extreme_count_index(has_most_machines));
-        let builder = PlanBuilder::new(&largest, largest.limits.time, self.recordings.view(), request.root.stream());
-        let (family, number) = builder.select_family(request.subject, &request.focus, position);
+        let select = |builder: &PlanBuilder<'_>| builder.select_family(request.subject, &request.focus, position);
+        let (family, number) = chosen.unwrap_or_else(|| self.on_largest(request, select));
         let turn = Turn::new(family, number, request.subject, &request.focus, recordings);
 
         // Looking for targets may have left another variant of the system selected.
@@ -442,7 +470,13 @@ impl Planner {
         }
         let is_undisturbed = matches!(
             turn.family,
-            Family::Sweep | Family::Rotation | Family::Tour | Family::Lag | Family::Overlap | Family::DeclaredFaults
+            Family::Sweep
+                | Family::Rotation
+                | Family::Tour
+                | Family::Lag
+                | Family::Overlap
+                | Family::DeclaredFaults
+                | Family::Declaration
         );
         if allows_node_delays(system) && !is_undisturbed {
             let follows_recording = !turn.family.has_long_rounds();

@@ -115,6 +115,10 @@ pub struct ParsedSystem {
     pub named_scenarios: Vec<scenarios::NamedScenario>,
     /// The messages of the JSON log lines that count as events.
     pub facts: Vec<String>,
+    /// The names of the declarations that a search need not meet.
+    pub exempt: Vec<String>,
+    /// The system calls after which a search counts as a default one, even with fewer seeds.
+    pub default_work: Option<u64>,
     /// Whether a fault can excuse a panic.
     pub excuses_panics: bool,
     /// The Rust crates in which plans hold and stall threads. If it is empty, the search chooses.

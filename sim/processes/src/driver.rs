@@ -4,27 +4,26 @@ use std::{
     ffi::OsString,
     fs,
     io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, symlink},
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Command, ExitCode, Stdio},
 };
 
 use cluster::{
-    Definition, Entry, RANDOM, mistakes,
-    test::{self, Expectation, KeptPlans, Simulation, Workspace},
+    Definition, Entry, RANDOM,
+    definition::Group,
+    mistakes,
+    test::{self, Expectation, KeptPlans, Runner, Simulation, Workspace},
 };
 use env::event::Facts;
 use runs::run::TEST_PID_VARIABLE;
 
-use crate::system_file::{self, SystemFile};
+use crate::system_file::{self, LinkedProgram, SystemFile, WORK_MAX};
 
 /// The variable with the path of the program, if it is not in `PATH`.
 const PROGRAM_VARIABLE: &str = "REENACT_PROGRAM";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// The system calls of a default test, which take about a CPU minute. A count gives the same seeds on every host.
-const WORK_MAX: u64 = 1_500_000;
 
 /// The commands that take a system file as their first argument, and those that take it as `--system`.
 const TAKE_SYSTEM: [&str; 6] = ["run", "fuzz", "determinism", "plan", "coverage", "bench"];
@@ -72,8 +71,9 @@ fn test<F>(cluster: &Definition<F>, simulation: &Simulation, prepared: &Prepared
         prepared.run(&prepared.arguments(words).expect("these words name no scenario"), Expectation::PASS)
     };
     let (mut summary, mut left_out) = (String::new(), prepared.file.left_out.clone());
+    let runner = if cluster.groups.iter().all(Group::is_task) { Runner::Processes } else { Runner::OnlyProcesses };
     for directory in &cluster.regressions {
-        let plans = KeptPlans::find(directory, true);
+        let plans = KeptPlans::find(directory, runner).unwrap_or_else(|mistake| panic!("{mistake}"));
         left_out.extend(plans.left_out);
         if !plans.arguments.is_empty() {
             summary += &run([vec!["replay".into()], plans.arguments].concat());
@@ -126,14 +126,12 @@ fn prepare<F: Facts>(
 
     let file = SystemFile::new(cluster, simulation, &workspace, defects)?;
     let mut links = vec![(system_file::TEST_LINK.to_owned(), own_path)];
-    for (name, path) in &file.programs {
-        let found = path.canonicalize();
-        links.push((
-            name.clone(),
-            found.map_err(|error| format!("cannot find {}: {error}; build it first", path.display()))?,
-        ));
+    for LinkedProgram { link, path, .. } in &file.programs {
+        let missing = |error| format!("cannot find {}: {error}; build it first", path.display());
+        links.push((link.clone(), path.canonicalize().map_err(missing)?));
     }
     write_files(&directory, &file, &links)
+        .and_then(|()| list_sources(&directory, &file, &workspace))
         .map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
     Ok(Prepared { program, directory, file })
 }
@@ -162,20 +160,20 @@ fn write_files(directory: &Path, file: &SystemFile, links: &[(String, PathBuf)])
             symlink(target, path)?;
         }
     }
-    for (name, text) in [("system.toml", &file.text), (system_file::VARIABLES_FILE, &file.variables)] {
-        let path = directory.join(name);
-        if fs::read_to_string(&path).unwrap_or_default() != *text {
-            // The variables may be secrets.
-            fs::File::options()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(path)?
-                .write_all(text.as_bytes())?;
-        }
+    // An earlier build may have left the values of `pass_variables` there.
+    let _ = fs::remove_file(directory.join(".env"));
+    let path = directory.join("system.toml");
+    if fs::read_to_string(&path).unwrap_or_default() != file.text {
+        fs::write(path, &file.text)?;
     }
     Ok(())
+}
+
+/// Lets each command notice that a binary is older than its sources.
+fn list_sources(directory: &Path, file: &SystemFile, workspace: &Workspace) -> io::Result<()> {
+    workspace.list_test_sources(&directory.join(system_file::TEST_LINK))?;
+    let mut current = file.programs.iter().filter(|program| !program.is_release);
+    current.try_for_each(|program| workspace.list_program_sources(&directory.join(&program.link)))
 }
 
 impl Prepared {

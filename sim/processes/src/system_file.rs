@@ -2,7 +2,7 @@
 
 mod admin;
 
-use std::{fmt::Write as _, path::PathBuf, time::Duration};
+use std::{env::VarError, fmt::Write as _, path::PathBuf, time::Duration};
 
 use cluster::{
     Definition, ROLLBACK, Script, Tolerate,
@@ -12,6 +12,7 @@ use cluster::{
     test::{Simulation, Workspace},
 };
 use env::event::Facts;
+use failpoints::Site;
 use runs::plan::{Nanos, field::quoted};
 
 pub use self::admin::{LOSE, WIPE, join_table, restricted_tables};
@@ -23,8 +24,8 @@ use crate::{
 /// The name of the test's binary in the directory of the system file.
 pub const TEST_LINK: &str = "test";
 
-/// The file with the values of `Cluster::pass_variables`. Plans only refer to them.
-pub const VARIABLES_FILE: &str = ".env";
+/// The system calls of a default test, which take about a CPU minute. A count gives the same seeds on every host.
+pub const WORK_MAX: u64 = 1_500_000;
 
 /// The default of `Cluster::recovers_within`.
 const RECOVERY: Duration = Duration::from_secs(60);
@@ -54,20 +55,25 @@ const FAULTS: [(&str, &[&str]); 15] = [
 #[derive(Default)]
 pub struct SystemFile {
     pub text: String,
-    /// The contents of [`VARIABLES_FILE`].
-    pub variables: String,
-    /// The link to each built program, and its path.
-    pub programs: Vec<(String, PathBuf)>,
+    pub programs: Vec<LinkedProgram>,
     /// The scenarios that only madsim can run, each with the reason.
     pub unsupported: Vec<(&'static str, String)>,
     /// A description of everything that only madsim can run.
     pub left_out: Vec<String>,
 }
 
+/// A built program, and the name of the link to it.
+pub struct LinkedProgram {
+    pub link: String,
+    pub path: PathBuf,
+    /// Whether it is a declared release, which may be older than the sources.
+    pub is_release: bool,
+}
+
 struct Writer<'a, F> {
     cluster: &'a Definition<F>,
     simulation: Option<&'a Simulation>,
-    /// The `env` key of nodes and clients.
+    /// The `literal-env` key of nodes and clients.
     environment: String,
     file: SystemFile,
 }
@@ -115,7 +121,7 @@ impl SystemFile {
     ) -> Result<Self, String> {
         let mut writer = Writer { cluster, simulation, environment: String::new(), file: Self::default() };
         writer.file.text = "# `Cluster` writes this file at each start of its test.\n".to_owned();
-        writer.add_variables(defects);
+        writer.add_variables(defects)?;
         cluster.groups.iter().for_each(|group| writer.add_group(group));
         writer.add_clients();
         writer.add_monitor();
@@ -127,9 +133,6 @@ impl SystemFile {
         writer.add_run(workspace);
         if !cluster.messages.is_empty() {
             writer.file.left_out.push("filters for the kinds of `messages`".to_owned());
-        }
-        if !cluster.sites.is_empty() {
-            writer.file.left_out.push("failpoints in random plans".to_owned());
         }
         Ok(writer.file)
     }
@@ -152,12 +155,15 @@ impl<F: Facts> Writer<'_, F> {
         part.command(self.simulation)
     }
 
-    fn add_variables(&mut self, defects: &[String]) {
+    fn add_variables(&mut self, defects: &[String]) -> Result<(), String> {
         let mut entries = Vec::new();
         for name in &self.cluster.variables {
-            let Ok(value) = std::env::var(name) else { continue };
-            entries.push(format!("{name} = \"${{env:{name}:{}-bytes:{VARIABLES_FILE}}}\"", value.len()));
-            self.file.variables += &format!("{name}={}\n", quoted(&value).replace('$', "\\$"));
+            match std::env::var(name) {
+                // The value may be a secret, so each command takes it from its own environment.
+                Ok(_) => entries.push(format!("{} = {}", quoted(name), quoted(&format!("${{env:{name}:0000:}}")))),
+                Err(VarError::NotPresent) => {}
+                Err(VarError::NotUnicode(_)) => return Err(format!("the variable `{name}` is not UTF-8; encode it")),
+            }
         }
         if !defects.is_empty() {
             entries.push(format!("{DEFECTS_VARIABLE} = {}", quoted(&defects.join(" "))));
@@ -165,6 +171,7 @@ impl<F: Facts> Writer<'_, F> {
         if !entries.is_empty() {
             self.environment = format!("{{ {} }}", entries.join(", "));
         }
+        Ok(())
     }
 
     fn add_group(&mut self, group: &Group<F>) {
@@ -172,8 +179,11 @@ impl<F: Facts> Writer<'_, F> {
         let mut commands = Vec::new();
         for release in 0..cluster.releases.len().max(1) {
             commands.push(self.command(&Part::Node { group: group.name.to_owned(), release }));
-            let program = program_of(cluster, group, cluster.releases.get(release).unwrap_or(&""));
-            self.file.programs.extend(program.map(|(link, program)| (link, program.path.clone())));
+            let release = *cluster.releases.get(release).unwrap_or(&"");
+            let is_release = cluster.release_programs.iter().any(|it| (it.0, it.1) == (group.name, release));
+            if let Some((link, program)) = program_of(cluster, group, release) {
+                self.file.programs.push(LinkedProgram { link, path: program.path.clone(), is_release });
+            }
         }
         let command = commands.pop().expect("there is a release");
         let counts: Vec<u64> = group.counts.clone().into_iter().flatten().collect();
@@ -186,7 +196,8 @@ impl<F: Facts> Writer<'_, F> {
             ("ready", ready.map(|(_, fact)| format!("{{ fact = {} }}", quoted(fact))).unwrap_or_default()),
             // As on madsim, a stop completes tokio's `ctrl_c`.
             ("stop-signal", if is_only_task { quoted("SIGINT") } else { String::new() }),
-            ("env", self.environment.clone()),
+            ("literal-env", self.environment.clone()),
+            ("failpoints", if group.is_task() { self.failpoints() } else { String::new() }),
             ("damage", list(cluster.damaged_files().iter().filter(|_| !cluster.without.contains(&"damage-file")))),
         ];
         self.table(&format!("node.{}", group.name), &keys);
@@ -194,6 +205,15 @@ impl<F: Facts> Writer<'_, F> {
             let shared = keys.into_iter().filter(|(key, _)| !["count", "damage"].contains(key));
             self.table(&format!("node.{spare}"), &Vec::from_iter(shared.chain([("spare", true.to_string())])));
         }
+    }
+
+    /// Returns the actions that random plans give each site.
+    fn failpoints(&self) -> String {
+        let sites = self.cluster.sites.iter().copied().flatten().filter(|site| !site.is_mark());
+        let actions = |site: &Site| if site.waits() { list(["return", "sleep(200)"]) } else { list(["return"]) };
+        let entries: Vec<String> = sites.map(|site| format!("{} = {}", quoted(site.name()), actions(site))).collect();
+        let is_drawn = !entries.is_empty() && !self.cluster.without.contains(&"failpoint");
+        if is_drawn { format!("{{ {} }}", entries.join(", ")) } else { String::new() }
     }
 
     fn fault_phase(&self) -> Nanos {
@@ -206,7 +226,7 @@ impl<F: Facts> Writer<'_, F> {
         let mut keys = vec![
             ("programs", list(own.into_iter().map(|name| self.command(&Part::Client(name))))),
             ("count", client_count(cluster).max(1).to_string()),
-            ("env", self.environment.clone()),
+            ("literal-env", self.environment.clone()),
         ];
         if cluster.registers.is_some() {
             keys.extend([
@@ -299,6 +319,8 @@ impl<F: Facts> Writer<'_, F> {
         let keys = [
             ("time", quoted(&self.fault_phase().to_string())),
             ("recovery", quoted(&recovery.to_string())),
+            ("work", WORK_MAX.to_string()),
+            ("exempt", list(&cluster.exempt)),
             ("excuse-panics", false.to_string()),
             ("facts", list(F::kinds().iter().map(|kind| kind.name))),
             ("crates", if cluster.crates.is_empty() { list(&workspace.crates) } else { list(&cluster.crates) }),

@@ -1,6 +1,6 @@
 //! Hides the type of a user's facts from the runner.
 
-use std::{any::Any, fmt, sync::RwLock};
+use std::{any::Any, cell::Cell, fmt, sync::RwLock};
 
 use cluster::Definition;
 use env::{
@@ -9,9 +9,15 @@ use env::{
 };
 use runs::{event::Value, plan::FactSpec};
 
-/// The functions of the hidden type that need no value. A process runs the cluster that it has defined last.
-static TYPE: RwLock<Option<Type>> = RwLock::new(None);
+/// The type of the cluster that was defined last. A process that simulates has only one test, but many threads.
+static LAST_TYPE: RwLock<Option<Type>> = RwLock::new(None);
 
+thread_local! {
+    /// The type of this test's cluster. Other tests may run beside it.
+    static OWN_TYPE: Cell<Option<Type>> = const { Cell::new(None) };
+}
+
+/// The functions of the hidden type that need no value.
 #[derive(Clone, Copy)]
 struct Type {
     kinds: fn() -> Vec<FactSpec>,
@@ -19,7 +25,7 @@ struct Type {
 }
 
 fn hidden_type() -> Type {
-    TYPE.read().ok().and_then(|hidden| *hidden).expect("`erase` has set it")
+    OWN_TYPE.get().or_else(|| *LAST_TYPE.read().ok()?).expect("`erase` has set it")
 }
 
 /// A fact of the user's type. It prints, hashes and serialises as that fact does.
@@ -27,7 +33,8 @@ pub(crate) struct AnyFact(Box<dyn Hidden>);
 
 pub(crate) fn erase<F: Facts>(definition: Definition<F>) -> Definition<AnyFact> {
     let hidden = Type { kinds: F::kinds, read: |json| serde_json::from_value(json).map(hide::<F>) };
-    *TYPE.write().expect("no code panics with this lock") = Some(hidden);
+    OWN_TYPE.set(Some(hidden));
+    *LAST_TYPE.write().expect("no code panics with this lock") = Some(hidden);
     definition.map_facts(hide, |fact| fact.as_any().downcast_ref().expect("a cluster has one type of facts"))
 }
 

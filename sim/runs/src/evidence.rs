@@ -130,9 +130,19 @@ pub enum Row {
     /// The run passed only if the system does not guarantee something that its file leaves open. The term's first name
     /// is the key that must say so.
     Unstated(Term),
-    /// The system file names this obligation explicitly, and the run could have met it. Once a search has this many
-    /// such runs, one must have.
+    /// The test declares this obligation, and the run could have met it. A search of the default size must meet it
+    /// once it has this many such runs.
     Required(Term, u64),
+    /// The user exempts the obligations with this name.
+    Exempt(String),
+    /// Whether the declared property with this name had something to check.
+    Property(String, bool),
+    /// The default search ends once its runs have taken this many steps.
+    DefaultWork(u64),
+    /// The run belongs to a scenario that the user wrote.
+    Written,
+    /// A run of the written scenario with this name ended in a known failure.
+    WrittenEndedKnown(String),
     /// The run met this condition. If it fails, a regression test needs the condition too.
     Condition(Term),
 }

@@ -27,6 +27,7 @@
 //! | [`migrate`] | reads what earlier releases stored |
 //! | [`isolated`] | the request and response for a run in an isolated process |
 //! | [`seed`] | seeds, and the named random streams derived from them |
+//! | [`sources`] | notices binaries that are older than their sources |
 //! | [`survival`] | the types that describe power losses in plans and reports |
 //! | [`counter`] | a tiny system for testing the harness |
 //! | [`account`] | the events and messages that explain a failure, as data |
@@ -59,6 +60,7 @@ pub mod plan;
 pub mod recorder;
 pub mod run;
 pub mod scenario;
+pub mod sources;
 pub mod survival;
 pub mod system;
 pub mod text;

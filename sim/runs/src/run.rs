@@ -16,6 +16,15 @@ use crate::{costs::Costs, outcome::Outcome, survival::OtherLosses, verdict::Clas
 /// The variable with the PID of the test that started a command.
 pub const TEST_PID_VARIABLE: &str = "REENACT_TEST_PID";
 
+/// The variable through which a process gets a failpoint, as in fail-rs.
+pub const FAILPOINTS_VARIABLE: &str = "FAILPOINTS";
+
+/// The only key of a JSON line with which a node of a `Cluster` names a fact that may be hidden, and the reason.
+pub const HIDDEN_FACT: &str = "reenact-hidden-fact";
+
+/// A node of a `Cluster` adds this to its last error if a failpoint explains it.
+pub const AFTER_FAILPOINT: &str = "(after an injected failpoint returned)";
+
 /// The names of the test defects that make a worker process itself misbehave. Tests enable them to check that the
 /// harness copes with a lost worker.
 pub const WORKER_DEFECTS: &[&str] =

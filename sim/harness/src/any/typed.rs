@@ -103,6 +103,8 @@ pub(crate) trait TypedOperations: Sync {
     /// Returns a sentence for each value that the plan pins and that has changed since, such as the digest of an image
     /// tag.
     fn outdated_pins(&self, plan: &AnyPlan) -> Vec<String>;
+    /// Fails if a program that the plan runs is older than its sources.
+    fn require_current_build(&self, plan: &AnyPlan) -> Result<(), String>;
     /// Returns a copy of the plan that reads its files from `directory` instead of the system file's directory, or
     /// `None` if the system uses no files. `confirm --old` uses this to test an older copy of the user's files.
     fn in_directory(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan>;
@@ -325,6 +327,10 @@ impl<S: System> TypedOperations for PhantomData<S> {
 
     fn outdated_pins(&self, plan: &AnyPlan) -> Vec<String> {
         plan.setup::<S>().outdated()
+    }
+
+    fn require_current_build(&self, plan: &AnyPlan) -> Result<(), String> {
+        plan.setup::<S>().require_current_build()
     }
 
     fn in_directory(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan> {

@@ -89,13 +89,17 @@ impl RunRecord {
         for fingerprint in known::accepted_others(known, plan, result) {
             evidence.set(Row::Known(fingerprint), 1);
         }
+        let is_known = known::accepts(known, plan, result);
+        if is_known && evidence.count(&Row::Written) > 0 {
+            evidence.set(Row::WrittenEndedKnown(plan.scenario.clone()), 1);
+        }
         Self {
             seed: plan.seed,
             class: verdict.class,
             fingerprint: verdict.fingerprint.clone(),
             scenario_and_incident: (plan.scenario.clone(), plan.history.clone().unwrap_or_default()),
             is_spot_checked: false,
-            is_known: known::accepts(known, plan, result),
+            is_known,
             is_lacking: verdict.check == NEEDS_MET,
             is_ended_by_host: crate::pool::is_ended_by_host(verdict),
             ingredients: known::ingredients(known, plan, result),
@@ -283,6 +287,25 @@ impl Totals {
     /// Returns the number of runs that ended in a violation which is not listed as known.
     pub fn failed(&self) -> u64 {
         Class::ALL.iter().filter(|class| class.is_violation()).map(|class| self.count(*class)).sum()
+    }
+
+    /// Returns the number of runs that belong to no written scenario.
+    pub(crate) fn random_runs(&self) -> u64 {
+        self.runs.saturating_sub(self.evidence.count(&Row::Written))
+    }
+
+    /// Returns how many of the [`Self::random_runs`] ended in a known failure.
+    pub(crate) fn random_runs_ended_known(&self) -> u64 {
+        let written: u64 = self.written_ended_known().map(|(_, runs)| runs).sum();
+        self.classes.get(KNOWN).copied().unwrap_or(0).saturating_sub(written)
+    }
+
+    /// Returns the written scenarios that ended in a known failure, each with the number of such runs.
+    pub(crate) fn written_ended_known(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.evidence.rows().filter_map(|(row, runs)| match row {
+            Row::WrittenEndedKnown(scenario) => Some((scenario.as_str(), runs)),
+            _ => None,
+        })
     }
 
     /// Returns the tested programs' assertions that must hold in at least one run, but held in none.

@@ -48,6 +48,13 @@ pub enum InconclusiveReason {
     Unarmed(String),
     /// Failures that the user listed as known occurred, and no run passed or found anything else.
     OnlyKnown,
+    /// Known failures ended more than half of the random runs.
+    MostlyKnown {
+        /// The runs that ended in one.
+        known: u64,
+        /// All random runs.
+        runs: u64,
+    },
     /// No run passed, or one of the saved plans never met the conditions of its recorded failure.
     NoPass,
     /// In this many runs of a saved plan, the recorded failure may have occurred unnoticed. For example, an event such
@@ -55,9 +62,11 @@ pub enum InconclusiveReason {
     FailureMayBeHidden(u64),
     /// No checker had anything to check.
     NothingChecked,
+    /// The test declares these properties, and none had anything to check.
+    IdleProperties(Vec<String>),
     /// The system file declares something that no run can exercise.
     ImpossibleObligation(Obligation),
-    /// No run met this obligation, although the system file names it and enough runs could have.
+    /// No run met this obligation, although the search was as large as the default.
     NeverMet(Obligation),
     /// The verdict depends on a guarantee that the system file does not state under `key`.
     Unstated {
@@ -153,6 +162,9 @@ impl<'a> Assessor<'a> {
         reasons.extend(totals.unarmed_scenarios().map(|name| InconclusiveReason::Unarmed(name.to_owned())));
         if known::only_known_failures(&totals.known, passed, failed) {
             reasons.push(InconclusiveReason::OnlyKnown);
+        } else if self.is_search && 2 * totals.random_runs_ended_known() > totals.random_runs() {
+            let (known, runs) = (totals.random_runs_ended_known(), totals.random_runs());
+            reasons.push(InconclusiveReason::MostlyKnown { known, runs });
         }
         // `NoPass` says least about the cause, so it is given only if none of the reasons above applies.
         if reasons.is_empty() && (passed + failed == 0 || self.has_untested_plan()) {
@@ -173,8 +185,9 @@ impl<'a> Assessor<'a> {
 
         reasons.extend(unstated_guarantees(self.system, &totals.evidence));
 
-        let obligations = self.campaign_totals.obligations(self.system);
-        reasons.extend(obligations::impossible(&obligations).cloned().map(InconclusiveReason::ImpossibleObligation));
+        let (obligations, evidence) = (self.campaign_totals.obligations(self.system), &self.campaign_totals.evidence);
+        let impossible = obligations::impossible(&obligations, evidence);
+        reasons.extend(impossible.into_iter().cloned().map(InconclusiveReason::ImpossibleObligation));
         if let Some(gaps) = self.gaps
             && self.campaign_totals.runs >= gaps::RUNS_MIN
         {
@@ -184,21 +197,32 @@ impl<'a> Assessor<'a> {
         if self.gaps.is_some() {
             reasons.extend(self.missed_properties().into_iter().map(InconclusiveReason::NeverHeld));
         }
-        if self.gaps.is_some() && self.is_search {
-            let overdue = obligations::overdue(&obligations, &self.campaign_totals.evidence);
+        if self.gaps.is_some() && self.is_full_search() {
+            let overdue = obligations::overdue(&obligations, evidence);
             reasons.extend(overdue.into_iter().cloned().map(InconclusiveReason::NeverMet));
+        }
+        if reasons.is_empty() && self.is_search && passed > 0 {
+            let idle = obligations::idle_properties(evidence);
+            if !idle.is_empty() {
+                reasons.push(InconclusiveReason::IdleProperties(idle));
+            }
         }
         reasons.extend(self.changed_files.iter().cloned().map(InconclusiveReason::FileChanged));
         reasons
     }
 
-    /// Returns the assertions that enough runs have missed. `always` is an invariant, so a default run must reach it.
-    /// The others mark rare states.
+    fn is_full_search(&self) -> bool {
+        self.is_search && obligations::default_searches(self.campaign_totals) > 0
+    }
+
+    /// Returns the assertions that enough runs have missed. `always` is an invariant, so a default search must reach
+    /// it. The others mark rare states.
     fn missed_properties(&self) -> Vec<Property> {
-        let mut missed = self.campaign_totals.missed_properties();
+        let totals = self.campaign_totals;
+        let mut missed = totals.missed_properties();
         missed.retain(|property| {
-            let is_invariant = self.is_search && property.kind == "always";
-            self.campaign_totals.runs >= if is_invariant { obligations::DEFAULT_RUNS } else { gaps::RUNS_MIN }
+            let is_due = totals.runs >= gaps::RUNS_MIN || (property.kind == "always" && self.is_full_search());
+            is_due && !obligations::is_exempt(&totals.evidence, &property.name)
         });
         missed
     }
@@ -228,6 +252,14 @@ pub(crate) fn unstated_guarantees(system: &AnySystem, evidence: &Evidence) -> Ve
 }
 
 impl Assessment {
+    /// Whether only unmet declarations keep the runs from passing, so that further seeds may make them pass.
+    pub(crate) fn awaits_declarations(&self) -> bool {
+        let is_declaration = |reason: &InconclusiveReason| {
+            matches!(reason, InconclusiveReason::NeverMet(_) | InconclusiveReason::NeverHeld(_))
+        };
+        self.status == exit::VOID && self.inconclusive_reasons.iter().all(is_declaration)
+    }
+
     /// Returns the exit status for replaying several saved plans, which is the worst of their statuses. A plan that
     /// only hit known failures is ignored, as long as another plan passed.
     pub fn combined_status(assessments: &[Assessment]) -> u8 {
@@ -273,9 +305,10 @@ impl InconclusiveReason {
             Self::NoVerdict(_) => "no-verdict",
             Self::Unarmed(_) => "unarmed",
             Self::OnlyKnown => "only-known",
+            Self::MostlyKnown { .. } => "mostly-known",
             Self::NoPass => "no-pass",
             Self::FailureMayBeHidden(_) => "hidden",
-            Self::NothingChecked => "nothing-checked",
+            Self::NothingChecked | Self::IdleProperties(_) => "nothing-checked",
             Self::ImpossibleObligation(_) => "cannot-be-met",
             Self::NeverMet(_) => "never-met",
             Self::Unstated { .. } => "unstated",
@@ -288,14 +321,14 @@ impl InconclusiveReason {
     /// Whether a summary must print [`Self::line`], because neither its table nor its `not checked` lines explain the
     /// status.
     pub(crate) fn needs_own_line(&self) -> bool {
-        matches!(self, Self::NeverMet(_) | Self::Unstated { .. })
+        matches!(self, Self::NeverMet(_) | Self::Unstated { .. } | Self::MostlyKnown { .. } | Self::IdleProperties(_))
     }
 
     /// Formats the reason as one line for the terminal, with a title and an explanation.
     pub fn line(&self) -> String {
         match self {
             Self::ImpossibleObligation(obligation) => obligation.line(),
-            _ => format!("{}: {}", self.title(), inline(self.explanation())),
+            _ => format!("{}: {}", self.title(), inline(&self.explanation())),
         }
     }
 
@@ -306,9 +339,10 @@ impl InconclusiveReason {
             Self::NoVerdict(runs) => format!("{} without a verdict", counted(*runs, "run")),
             Self::Unarmed(name) => format!("unarmed: {name}"),
             Self::OnlyKnown => "only known failures".to_owned(),
+            Self::MostlyKnown { .. } => "mostly known failures".to_owned(),
             Self::NoPass => "no pass".to_owned(),
             Self::FailureMayBeHidden(runs) => format!("{} with a new excuse", counted(*runs, "run")),
-            Self::NothingChecked => "nothing checked".to_owned(),
+            Self::NothingChecked | Self::IdleProperties(_) => "nothing checked".to_owned(),
             Self::ImpossibleObligation(obligation) => obligation.title(),
             Self::NeverMet(obligation) => format!("never tested: {}", obligation.subject),
             Self::Unstated { key, .. } => format!("`{key}` is not set"),
@@ -320,8 +354,23 @@ impl InconclusiveReason {
     }
 
     /// Returns the text after the title, which tells the user why the runs are inconclusive or what to do about it.
-    pub(crate) fn explanation(&self) -> &str {
-        match self {
+    pub(crate) fn explanation(&self) -> String {
+        let fixed = match self {
+            Self::MostlyKnown { known, runs } => {
+                return format!(
+                    "they ended {known} of {}, so the rest of the system is hardly tested; fix them, or leave out \
+                     the faults that cause them",
+                    counted(*runs, "random run")
+                );
+            }
+            Self::IdleProperties(names) => {
+                let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
+                return format!("no declared property had anything to check: {}", names.join(", "));
+            }
+            Self::NeverMet(obligation) => {
+                let name = obligation.exempt_name();
+                return format!("the test declares it; correct or remove it, or list `{name}` in `exempt`");
+            }
             Self::NoVerdict(_) => "they prove nothing",
             Self::Unarmed(_) => "too many runs did not reach their trigger, so they prove nothing",
             Self::OnlyKnown => "every run ended in a known failure, so nothing else was tested",
@@ -331,12 +380,12 @@ impl InconclusiveReason {
             }
             Self::NothingChecked => "no checker had anything to check",
             Self::ImpossibleObligation(_) => "correct the system file",
-            Self::NeverMet(_) => "the system declares it; correct or remove it, or run more seeds",
             Self::Unstated { question, .. } => question,
             Self::NeverReached(_) => "no run of this campaign reached it, and no reason is known",
             Self::NeverHeld(_) => "no run of this campaign reached it, so the workload or the assertion is wrong",
             Self::FileChanged(_) => "the earlier runs say nothing about the present files; add --new-build",
-        }
+        };
+        fixed.to_owned()
     }
 }
 

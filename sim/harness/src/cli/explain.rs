@@ -59,7 +59,7 @@ pub struct Args {
 /// HTML report.
 pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let file = input::one_plan_file(&args.files)?;
-    let plan = input::any_plan_file(systems, file)?;
+    let plan = input::runnable_plan_file(systems, file)?;
     let out = args.out.clone().unwrap_or_else(|| file.with_extension("html"));
     OutputKind::Page.check_destination("--out", &out)?;
     interrupt::listen()?;

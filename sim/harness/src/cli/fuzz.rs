@@ -79,6 +79,9 @@ const SPOT_CHECK_ONE_IN: u64 = 20;
 /// this many seeds. One failure is enough.
 const CANARY_SEEDS: u64 = 3;
 
+/// A campaign that has not met a declaration goes on with this many seeds at a time.
+const FURTHER_SEEDS: u64 = 4;
+
 /// The largest `--seeds` range whose remaining seeds are counted for a progress bar. A larger one gets a spinner.
 const PROGRESS_BAR_SEEDS_MAX: u64 = 10_000_000;
 
@@ -99,7 +102,8 @@ Exit status, for all runs of the campaign so far:
        or a kind of fact has vanished, or is far rarer than in the baseline
   2    usage error, or a corpus that cannot be used
   3    no run failed, but the campaign proves nothing: a run has no verdict, the canary passed, too many runs were
-       unarmed, none passed, a used file has changed, or something that the system file declares cannot be checked;
+       unarmed, none passed, a used file has changed, or known failures ended most runs; or something that the test
+       declares cannot be checked, or never ran in a campaign as large as a default `run`;
        or 200 runs of random plans never reached some knob, fault, kind of step or assertion, for which the shards of a
        system file count only together
   4    no seed was left to run
@@ -218,8 +222,13 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
 
     replays::replay_saved_failures(&mut campaign).map_err(into_usage_error)?;
     let shrink_budget = if args.no_shrink { None } else { Some(Duration::from_secs(args.shrink_seconds)) };
-    let setup_failed =
-        campaign.run(&Limits { seeds: args.seeds, time: args.minutes, until: &args.until, shrink_budget })?;
+    let limits = Limits { seeds: args.seeds, time: args.minutes, until: &args.until, shrink_budget };
+    let setup_failed = campaign.run(&limits)?;
+    let mut latest = args.seeds;
+    while let Some(seeds) = campaign.further_seeds(latest) {
+        latest = Some(seeds);
+        campaign.run(&Limits { seeds: latest, time: None, ..limits })?;
+    }
     if let Some(budget) = shrink_budget {
         shrinking::shrink_pending(&campaign, budget, usize::MAX).map_err(into_usage_error)?;
     }
@@ -363,6 +372,26 @@ impl Campaign {
         }
     }
 
+    /// Returns the next few seeds after `chosen` if the campaign has a declaration left to meet, and a budget for it.
+    /// A shard gets none, because another one may meet it.
+    fn further_seeds(&self, chosen: Option<Seeds>) -> Option<Seeds> {
+        let (system, state) = (self.source.tested.system, &self.writer.state);
+        let is_search = self.expects_full_coverage() && system.has_obligations();
+        let goes_on = self.shard.count == 1
+            && is_search
+            && !interrupt::happened()
+            && obligations::default_searches(&state.totals) <= obligations::EXTRA_BUDGETS
+            && exit_status::Assessor::new(system, &state.totals).with_search(true).assess().awaits_declarations();
+        let start = chosen.map_or(self.header.first_seed, |seeds| seeds.last.saturating_add(1));
+        let first = (start..u64::MAX).find(|seed| !state.has_finished(*seed)).filter(|_| goes_on)?;
+        Some(Seeds { first, last: first.checked_add(FURTHER_SEEDS - 1)? })
+    }
+
+    /// `--focus` leaves out most steps on purpose.
+    fn expects_full_coverage(&self) -> bool {
+        self.source.is_random() && self.source.tested.focus().is_empty()
+    }
+
     /// Runs and records the seeds that no shard has finished, until none is left or `pacing` says to stop or to shrink.
     /// Returns `true` if it stopped early because the system's setup failed in the first run.
     fn run_batch(
@@ -450,8 +479,7 @@ impl Campaign {
         };
         let campaign_totals = overview.summary.as_ref().map_or(totals, |summary| &summary.totals);
         let obligations = campaign_totals.obligations(system);
-        // `--focus` leaves out most steps on purpose.
-        let expects_full_coverage = self.source.is_random() && tested.focus().is_empty();
+        let expects_full_coverage = self.expects_full_coverage();
         let gaps = if expects_full_coverage { gaps::find(system, tested.setup(), campaign_totals) } else { Vec::new() };
         let is_whole_search = !self.source.is_random() || self.corpus.covers_whole_search(&self.header, system)?;
         let rarer_facts = baseline.rarer_facts(totals);

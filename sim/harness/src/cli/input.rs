@@ -39,6 +39,13 @@ pub(crate) fn any_plan_file(systems: Systems, path: &Path) -> Result<AnyPlan, Re
     plan.map_err(|error| clarify_plan_error(systems, path, error))
 }
 
+/// Reads a plan as [`any_plan_file`] does, for a command that runs it as it is.
+pub(crate) fn runnable_plan_file(systems: Systems, path: &Path) -> Result<AnyPlan, Refused> {
+    let plan = any_plan_file(systems, path)?;
+    plan.system.typed.require_current_build(&plan).map_err(Refused)?;
+    Ok(plan)
+}
+
 /// Returns a more helpful error than `error` for two kinds of file that cannot be read as a plan: a system file, and a
 /// plan for installed programs if this build cannot run them. Otherwise returns `error`.
 fn clarify_plan_error(systems: Systems, path: &Path, error: Refused) -> Refused {
@@ -94,10 +101,12 @@ pub(super) fn plans_in(directory: &Path) -> Result<Vec<PathBuf>, Refused> {
     for path in paths {
         if path.is_dir() && !path.is_symlink() {
             plans.extend(plans_in(&path)?);
-        } else if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
-            && !text_files::read(&path).is_ok_and(|text| is_clearly_not_a_plan(&text))
-        {
-            plans.push(path);
+        } else if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml")) {
+            if text_files::read(&path).is_ok_and(|text| is_clearly_not_a_plan(&text)) {
+                output::hint(&format!("skipped {}, which is not a plan", path.display()));
+            } else {
+                plans.push(path);
+            }
         }
     }
     Ok(plans)

@@ -193,6 +193,7 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
         if args.tests_current_build(plan) {
             args.build.apply_to(systems, plan)
         } else {
+            plan.system.typed.require_current_build(plan).map_err(Refused)?;
             Ok(RegressionPlan::pinned(plan))
         }
     };

@@ -49,7 +49,7 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
         return Ok(exit::PASSED);
     }
 
-    let plan = input::any_plan_file(systems, file)?;
+    let plan = input::runnable_plan_file(systems, file)?;
     let out = args.out.clone().unwrap_or_else(|| file.with_extension("html"));
     OutputKind::Page.check_destination("--out", &out)?;
     interrupt::listen()?;

@@ -8,12 +8,14 @@
 //! | module | contents |
 //! |---|---|
 //! | `summary` | the combined results, and the exit status |
+//! | `overtime` | the further seeds of a search that has not met all declarations |
 //! | `cases` | the failing cases of a user's test suite, each with its seeds and its cause |
 //! | `experiments` | the extra runs that explain failures, and the grouping by cause |
 //! | `print` | prints the summary as text or JSON, and reports it to CI servers |
 
 mod cases;
 mod experiments;
+mod overtime;
 mod print;
 mod summary;
 
@@ -27,10 +29,11 @@ use std::{
 pub(super) use self::print::report;
 use self::{
     experiments::{FirstFailure, Symptom},
+    overtime::Overtime,
     summary::{FailedRun, Results, Summary},
 };
 use crate::{
-    any::{AnySystem, PlanningResult, Systems},
+    any::{AnyPlan, AnySystem, PlanningResult, Systems},
     campaign::{self, failure_text, overwrite, planned::PlanRunner, save},
     cli::{
         focus::{Focus, Until},
@@ -49,7 +52,7 @@ use crate::{
     error::Refused,
     exit, known,
     plan::Nanos,
-    pool::{Pool, capacity, interrupt, worker::Job},
+    pool::{FinishedJob, Pool, capacity, interrupt, worker::Job},
     scenario::GenerateOptions,
     text::{self, counted},
     verdict::Class,
@@ -71,8 +74,8 @@ Exit status:
   1    a run failed: a checker reported a violation that is not known
   2    usage error, or a failure that cannot be saved
   3    no run failed, but they prove nothing: too many were unarmed, some are silent or have no verdict, or none passed;
-       or something that the system file declares cannot be checked, or never ran; or the verdict depends on a key
-       that it does not set
+       or something that the test declares cannot be checked, or never ran, even with up to twice as many further
+       seeds; or known failures ended most random runs; or the verdict depends on a key that the system file lacks
   4    nothing ran
   130  interrupted; the failures so far are saved";
 
@@ -242,9 +245,7 @@ fn summarize(jobs: &Jobs<'_>, first: u64, results: Results) -> Summary {
     // The summary needs only the system file. Every plan contains it, including that of a failed recording run.
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
     let pool = jobs.args.pool.pool(setup.system);
-    let is_search =
-        matches!(jobs.kind, RunKind::System) && setup.system.has_obligations() && jobs.tested.focus().is_empty();
-    let results = Results { is_search, ..results };
+    let results = Results { is_search: jobs.is_search(), ..results };
     Summary::new(&setup, results, jobs.kind, &pool, &jobs.args.out)
 }
 
@@ -287,6 +288,11 @@ impl<'a> Jobs<'a> {
         self.seeds.count().saturating_mul(self.scenarios.len() as u64)
     }
 
+    /// Whether the plans are for a system file or a `Cluster`, and have no focus.
+    fn is_search(&self) -> bool {
+        matches!(self.kind, RunKind::System) && self.tested.system.has_obligations() && self.tested.focus().is_empty()
+    }
+
     /// Whether `--work-max` ends the runs after this job. Each scenario gets the same seeds.
     fn is_out_of_work(&self, number: u64, work: u64) -> bool {
         self.args
@@ -294,13 +300,13 @@ impl<'a> Jobs<'a> {
             .is_some_and(|limit| work >= limit && (number + 1).is_multiple_of(self.scenarios.len() as u64))
     }
 
-    /// Maps a job number to its scenario and seed.
+    /// Maps a job number to its scenario and seed. The numbers from [`Self::total`] on have further seeds.
     fn scenario_and_seed(&self, number: u64) -> (&'static str, u64) {
         let Self { scenarios, seeds, .. } = self;
         let scenario_count = scenarios.len() as u64;
-        if self.tested.system.needs_system_file || self.args.work_max.is_some() {
+        if self.tested.system.needs_system_file || self.args.work_max.is_some() || number >= self.total() {
             // Installed programs are slow. Their scenarios take turns, so that an interrupted command has tested each.
-            (scenarios[(number % scenario_count) as usize], seeds.first + number / scenario_count)
+            (scenarios[(number % scenario_count) as usize], seeds.first.wrapping_add(number / scenario_count))
         } else {
             (scenarios[(number / seeds.count()) as usize], seeds.first + number % seeds.count())
         }
@@ -366,7 +372,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
     let pool = Pool { spot_check_one_in, collect_report: true, keeps_disks: true, ..args.pool.confirming_pool(system) };
     let pool = tested.setup().map_or(pool, |setup| pool.with_directory_listing(setup));
     let is_test = matches!(jobs.kind, RunKind::StandaloneTest(_));
-    let runner = PlanRunner {
+    let mut runner = PlanRunner {
         pool,
         without_hash: !jobs.needs_all_hashes(),
         generate_plan: &|number| jobs.plan(number),
@@ -382,12 +388,9 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
 
     let mut results = Results::default();
     let mut first_failures = BTreeMap::<Symptom, FirstFailure>::new();
-    let mut cancellation = None;
     let mut announced = BTreeSet::new();
-    // The range is empty if there are no jobs at all.
-    let first_number = (first..total).take(1);
-    let mut numbers = first_number.chain((0..total).filter(|number| *number != first));
-    results.setup_failed = runner.run(&mut numbers, &mut |plan, mut done| {
+    let mut overtime = Overtime::new(jobs);
+    let mut on_done = |plan: AnyPlan, mut done: FinishedJob, results: &mut Results, overtime: &mut Overtime<'_>| {
         if should_stop() {
             return ControlFlow::Break(());
         }
@@ -410,9 +413,8 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
         if args.json && class == Class::Unarmed {
             results.unarmed.insert(number, json::run(&plan, &done.result));
         }
-        let is_last = jobs.is_out_of_work(number, results.system_calls);
+        let is_last = overtime.ends_jobs(number, &done.result.evidence, results);
         if !campaign::coverage::should_save(class) {
-            cancellation = is_last.then(interrupt::Cancellation::begin);
             return if is_last { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
         }
 
@@ -450,12 +452,31 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
         if !counts_cases {
             bar.set_message(format!("{} failed", results.failures.len()));
         }
-        // While this guard lives, other threads abort the preliminary runs with which they generate further plans.
-        // That would also abort a test's baseline, which must finish.
-        cancellation = (stops && !is_test).then(interrupt::Cancellation::begin);
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
-    drop(cancellation);
+    };
+
+    // The range is empty if there are no jobs at all.
+    let first_number = (first..total).take(1);
+    let mut numbers: Box<dyn Iterator<Item = u64> + Send> =
+        Box::new(first_number.chain((0..total).filter(move |number| *number != first)));
+    loop {
+        let mut cancellation = None;
+        results.setup_failed = runner.run(&mut numbers, &mut |plan, done| {
+            let flow = on_done(plan, done, &mut results, &mut overtime);
+            // While this guard lives, other threads abort the preliminary runs with which they generate further plans.
+            // That would also abort a test's baseline, which must finish.
+            cancellation = (flow.is_break() && !is_test).then(interrupt::Cancellation::begin);
+            flow
+        })?;
+        drop(cancellation);
+
+        let further_jobs = overtime.further_jobs(&results);
+        if further_jobs.is_empty() {
+            break;
+        }
+        numbers = Box::new(further_jobs.into_iter());
+        (runner.stop_if_setup_fails, runner.is_ordered) = (false, true);
+    }
 
     add_pages_of_known_failures(&runner, &mut results, &args.out)?;
     bar.finish_and_clear();

@@ -76,7 +76,7 @@ pub struct Args {
 pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let path = input::one_plan_file(&args.files)?;
     let file = path.display();
-    let plan = input::any_plan_file(systems, path)?;
+    let plan = input::runnable_plan_file(systems, path)?;
     let out = args.out.clone().unwrap_or_else(|| path.with_extension("shrunk.toml"));
     check_destination(&args.files, &out)?;
     interrupt::listen()?;

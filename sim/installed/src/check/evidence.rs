@@ -13,15 +13,18 @@ use harness::{
     Body,
     event::{SimulatorEvent, Text},
     evidence::{Row, Term},
+    run::HIDDEN_FACT,
 };
 
 use super::parse_number;
 use crate::{
     facts::{COMMAND_ASSERTION, Completion, Fact, KeyFunction, Operation},
+    log_tail::without_numbers,
     spec::{
         Installed, SystemFile,
         obligations::{Obligation, ObligationKind, declared},
         operator::Property,
+        secrets::Mask,
         terms::UnmetReason,
         workloads,
     },
@@ -119,6 +122,16 @@ impl ObligationTracker {
         {
             *current = Some(status);
         }
+    }
+
+    /// Handles the line with which a node says that a fact may be hidden. Returns whether `line` is one.
+    pub fn note_if_hidden_fact(&mut self, line: &str, mask: &Mask) -> bool {
+        let is_candidate = line.strip_prefix("{\"").is_some_and(|rest| rest.starts_with(HIDDEN_FACT));
+        let parsed = is_candidate.then(|| serde_json::from_str::<BTreeMap<String, [String; 2]>>(line).ok());
+        let Some([fact, why]) = parsed.flatten().and_then(|mut line| line.remove(HIDDEN_FACT)) else { return false };
+        let why = Term::of_words(&without_numbers(&mask.hide(&why)));
+        self.set_status(ObligationKind::Fact.named(&fact), ObligationStatus::Lacking(why));
+        true
     }
 
     /// Records that the run passes only if the system lacks a guarantee that its file leaves open.
@@ -262,18 +275,28 @@ impl ObligationTracker {
         }
     }
 
-    /// Returns a row for each obligation that the file names explicitly, and that this run could have met. `subject` is
+    /// Returns a row for each obligation that a default search owes, and that this run could have met. `subject` is
     /// the run's scenario, unless that is the general one.
-    pub fn required_rows(&self, system: &SystemFile, subject: Option<&str>, is_complete: bool) -> Vec<(Row, u64)> {
-        let row = |it: &Obligation| Some((Row::Required(it.term(), it.runs_granted(system, subject)?), 1));
-        // A known failure may end each run before the others get their turn, such as an admin table's last step.
-        let is_early = |kind| {
-            matches!(
-                kind,
-                ObligationKind::Workload | ObligationKind::Fault | ObligationKind::Invariant | ObligationKind::Property
-            )
+    pub fn required_rows(&self, system: &SystemFile, subject: Option<&str>) -> Vec<(Row, u64)> {
+        let row = |(obligation, status): (&Obligation, &Option<ObligationStatus>)| {
+            // A sound system never reports some facts, so only one that may be hidden is owed.
+            let is_hidden_fact =
+                obligation.kind == ObligationKind::Fact && matches!(status, Some(ObligationStatus::Lacking(_)));
+            let runs = if is_hidden_fact { 1 } else { obligation.runs_granted(system, subject)? };
+            Some((Row::Required(obligation.term(), runs), 1))
         };
-        self.obligations.keys().filter(|it| is_complete || is_early(it.kind)).filter_map(row).collect()
+        self.obligations.iter().filter_map(row).collect()
+    }
+
+    /// Returns a row for each declared property, which says whether it had anything to check.
+    pub fn property_rows(&self) -> impl Iterator<Item = (Row, u64)> {
+        let properties = self.obligations.iter().filter(|(obligation, _)| obligation.is_property());
+        let row = |(obligation, status): (&Obligation, &Option<_>)| {
+            let name =
+                if obligation.name.is_empty() { obligation.term().kind().to_owned() } else { obligation.name.clone() };
+            (Row::Property(name, *status == Some(ObligationStatus::Met)), 1)
+        };
+        properties.map(row)
     }
 
     /// Returns one row for each feature that some run must exercise, which says whether this run did. Each row has the

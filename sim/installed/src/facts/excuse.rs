@@ -102,6 +102,8 @@ pub enum ExcuseReason<'a> {
     FailedCall(Excused),
     /// A `failpoint` step made a thread panic. The field says whether that caused an exit or an alarm.
     InjectedPanic(Excused),
+    /// A node of a `Cluster` ended with the error of a failpoint.
+    ReturnedFailpoint,
     /// The program exited only because a step suspended one of its threads for a long time, which tripped the program's
     /// watchdog.
     Watchdog,
@@ -126,6 +128,7 @@ impl ExcuseReason<'_> {
             Self::DiskError => ExcuseTerm::DiskError.with(&[kind]),
             Self::FailedCall(_) => ExcuseTerm::FailedCall.with(&[kind]),
             Self::InjectedPanic(_) => ExcuseTerm::InjectedPanic.with(&[kind]),
+            Self::ReturnedFailpoint => ExcuseTerm::ReturnedFailpoint.with(&[kind]),
             Self::Watchdog => ExcuseTerm::Watchdog.with(&[kind]),
             Self::RestartPolicy => ExcuseTerm::RestartPolicy.with(&[kind, policy.as_str()]),
             Self::Joining => ExcuseTerm::Joining.with(&[kind]),
@@ -146,6 +149,7 @@ impl ExcuseReason<'_> {
             Self::DiskError
             | Self::FailedCall(_)
             | Self::InjectedPanic(_)
+            | Self::ReturnedFailpoint
             | Self::Watchdog
             | Self::RestartPolicy
             | Self::Joining

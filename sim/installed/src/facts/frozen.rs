@@ -126,6 +126,10 @@ pub const EXIT: &str = "exit";
 pub const THREAD_PANICKED: &str = "panicked";
 /// The fingerprint text for a server that crashed after it was asked to stop.
 pub const PANIC_DURING_STOP: &str = "panic while it stops";
+/// The fingerprint text for a server that exited with an error after it was asked to stop.
+pub const ERROR_DURING_STOP: &str = "error while it stops";
+/// Stands for the location of a panic that only the program's own hook has seen.
+pub const OWN_PANIC_HOOK: &str = "a place that only its own hook knows";
 
 /// Returns the fingerprint text for an exit whose log names no reason. `status` is spelled out, because fingerprints
 /// contain no digits.
@@ -346,6 +350,8 @@ mod tests {
             (OPERATOR_STUCK, "the operator cannot finish"),
             (EXIT, "exit"),
             (PANIC_DURING_STOP, "panic while it stops"),
+            (ERROR_DURING_STOP, "error while it stops"),
+            (OWN_PANIC_HOOK, "a place that only its own hook knows"),
             (TEST_EXIT, "exit"),
             (TEST_SIGNAL, "signal"),
             (TEST_TIMEOUT, "timeout"),

@@ -68,7 +68,10 @@ impl<'a> PlanBuilder<'a> {
 
             chain.work_briefly();
             match subject {
-                Subject::Failpoint(point) => chain.add_failpoint_round(point, &machines),
+                Subject::Failpoint(point) => {
+                    let has_outage = chain.builder.stream.ratio(1, 2);
+                    chain.add_failpoint_round(point, &machines, has_outage);
+                }
                 Subject::Address => {
                     let moves = if chain.builder.stream.ratio(2, 3) { Moves::Rolling } else { Moves::Simultaneous };
                     chain.add_address_round(&machines, moves);
@@ -129,7 +132,7 @@ impl<'a> PlanBuilder<'a> {
 
 impl Chain<'_, '_> {
     /// Appends steps that turn a point on, and then lead the system through writes, admin commands and an outage.
-    fn add_failpoint_round(&mut self, point: &Failpoint, machines: &[String]) {
+    pub(super) fn add_failpoint_round(&mut self, point: &Failpoint, machines: &[String], has_outage: bool) {
         for machine in machines {
             let action = self.builder.failpoint_action(Target::new(machine), point, UNTIL_HEALED);
             self.then(action);
@@ -141,7 +144,7 @@ impl Chain<'_, '_> {
         let is_leader = self.builder.stream.ratio(1, 2);
         let target = if is_leader { self.builder.pick_leader() } else { self.builder.pick_target() };
         if let Some(outage) = self.builder.pick_outage(target, OUTAGE_TIME)
-            && self.builder.stream.ratio(1, 2)
+            && has_outage
         {
             self.then(outage);
             self.work_for(4);
@@ -164,7 +167,8 @@ impl Chain<'_, '_> {
         self.work_for(4);
     }
 
-    fn work_for(&mut self, writes: u64) {
+    /// Appends a `work` step that ends soon, even if no write succeeds.
+    pub(super) fn work_for(&mut self, writes: u64) {
         self.builder.add_overtime(WORK_TIME);
         self.then(Action::Work { writes, lasting: WORK_TIME });
     }

@@ -42,6 +42,8 @@ pub enum Family {
     Overlap,
     /// Turns on the failpoints that nodes list, and moves those with dynamic addresses.
     DeclaredFaults,
+    /// Aims at one declaration of the system file.
+    Declaration,
 }
 
 /// One row of [`FAMILIES`]: when a plan family (a strategy for generating plans) is used, and how it generates a plan.
@@ -122,7 +124,7 @@ pub enum ChoicePolicy<'a> {
 }
 
 /// The strategies for generating random plans, each with its share of the seeds, its requirements and its generator.
-pub const FAMILIES: [FamilyDefinition; 11] = [
+pub const FAMILIES: [FamilyDefinition; 12] = [
     FamilyDefinition {
         family: Family::LongRounds,
         slots: Slots {
@@ -236,6 +238,13 @@ pub const FAMILIES: [FamilyDefinition; 11] = [
         },
         choices: |_| ChoicePolicy::MostMachines,
         add_steps: |builder, _, turn| builder.add_declared_fault_steps(turn.number),
+    },
+    FamilyDefinition {
+        family: Family::Declaration,
+        slots: NO_SLOTS,
+        is_available: |_, subject| subject.is_none(),
+        choices: |_| ChoicePolicy::MostMachines,
+        add_steps: |builder, _, turn| builder.add_declaration_steps(turn.number),
     },
 ];
 

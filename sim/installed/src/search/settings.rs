@@ -92,7 +92,9 @@ fn generate_burst_knob(plan: &mut Plan<Installed>, stream: &mut Stream, family: 
         Family::LongRounds => &[None, Some(2), Some(4)],
         // A short round or an admin table needs only a few operations.
         Family::ShortRounds | Family::Tour | Family::Lag | Family::Overlap => &[Some(1), Some(2)],
-        Family::Rotation | Family::Sweep | Family::FullLogs | Family::DeclaredFaults => &[Some(2), Some(4)],
+        Family::Rotation | Family::Sweep | Family::FullLogs | Family::DeclaredFaults | Family::Declaration => {
+            &[Some(2), Some(4)]
+        }
     };
     if let Some(burst) = stream.pick(candidates).copied().flatten() {
         // Longer bursts mean longer pauses, and those must stay short enough for several bursts to fit into the run.

@@ -13,7 +13,7 @@ use harness::plan::{Field as _, Fields, PlanError, Problem, Spot};
 
 use super::{
     dns,
-    settings::{Variables, read_patterns, read_scalar, read_variable},
+    settings::{Variables, read_patterns, read_scalar, read_variable_table},
 };
 
 harness::closed_list! {
@@ -29,8 +29,8 @@ harness::closed_list! {
 }
 
 /// The keys of `[node.NAME]` and `[client]` that are valid only if the table also sets `image`.
-const IMAGE_ONLY_KEYS: [&str; 9] =
-    ["entrypoint", "literal-env", "folder", "groups", "mounts", "hostname", "aliases", "address", "stdin-open"];
+const IMAGE_ONLY_KEYS: [&str; 8] =
+    ["entrypoint", "folder", "groups", "mounts", "hostname", "aliases", "address", "stdin-open"];
 
 /// A placeholder at the end of a hostname alias. Each machine replaces it with its own number within its `[node.NAME]`
 /// table.
@@ -126,13 +126,12 @@ impl Container {
         if let Some(upgrade) = upgrade_table(table) {
             images.push(upgrade.required("image", Some("image = \"db:2\""))?);
         }
-        let env = table.spot("literal-env").map(|spot| spot.fields("the table of variables")).transpose()?;
         let mounts = table.spot("mounts").map(|spot| spot.items("a list of mounts")).transpose()?;
 
         let container = Self {
             images,
             entrypoint: table.spot("entrypoint").map(|spot| read_scalars(&spot)).transpose()?,
-            env: env.iter().flat_map(Fields::spots).map(|(_, spot)| read_variable(&spot)).collect::<Result<_, _>>()?,
+            env: read_variable_table(table, "literal-env")?,
             user: table.spot("user").map(|spot| read_scalar(&spot)).transpose()?,
             groups: table.spot("groups").map(|spot| read_scalars(&spot)).transpose()?.unwrap_or_default(),
             working_directory: table.optional("folder")?,

@@ -29,8 +29,8 @@ pub enum SystemError {
         word(.path)
     )]
     IsPlan { path: PathBuf, program: String },
-    #[error("{} is older than its source {}; build it again", .binary.display(), .changed.display())]
-    StaleBinary { binary: PathBuf, changed: PathBuf },
+    #[error(transparent)]
+    StaleBinary(#[from] harness::sources::StaleBinary),
     /// The file does not parse. `text` is kept so that the message can quote the offending line.
     #[error("{}", .error.render(&.path.display().to_string(), .text))]
     Invalid { path: PathBuf, text: String, error: Box<PlanError> },
@@ -51,12 +51,12 @@ pub enum SystemError {
     #[error("the table `images` lacks `{0}`; make the plan from its system file")]
     ImageUnpinned(String),
     /// A plan refers to a compose variable that is not set. `file` is the `.env` file or `env_file` that could set it.
-    #[error(
-        "the plan needs the variable `{name}`, and does not keep its value; {} {}",
-        if *.may_be_in_environment { "set it, or add it to" } else { "add it to" },
-        .file.display()
-    )]
-    MissingVariable { name: String, file: PathBuf, may_be_in_environment: bool },
+    #[error("the plan needs the variable `{name}`, and does not keep its value; {}", match .file {
+        None => "set it".to_owned(),
+        Some(file) if *.may_be_in_environment => format!("set it, or add it to {}", file.display()),
+        Some(file) => format!("add it to {}", file.display()),
+    })]
+    MissingVariable { name: String, file: Option<PathBuf>, may_be_in_environment: bool },
     /// The text does not parse after its references to compose variables were replaced by the current values.
     #[error("with the present values of its variables, {0}")]
     InvalidWithVariables(Box<Problem>),

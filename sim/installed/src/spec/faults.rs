@@ -9,7 +9,7 @@ use machine::disk::DiskModel;
 use super::{Limits, Node, SystemFile, settings::SearchPart, steps::StepKind};
 
 /// The faults that random plans inject only if the `faults` key lists them. Few programs guarantee to survive these.
-const OPT_IN_FAULTS: [StepKind; 3] = [StepKind::DiskFault, StepKind::DiskFull, StepKind::KillProcess];
+pub const OPT_IN_FAULTS: [StepKind; 3] = [StepKind::DiskFault, StepKind::DiskFull, StepKind::KillProcess];
 
 /// The network faults whose steps name links or the sides of a partition, instead of one target machine.
 pub const LINK_FAULTS: [StepKind; 5] =
@@ -23,7 +23,7 @@ pub fn applicable_faults(system: &SystemFile) -> Vec<StepKind> {
     // The first arm that matches decides.
     let applies = |kind: &StepKind| match *kind {
         kind if kind == StepKind::Admin || kind == StepKind::Start || kind.is_passive() => false,
-        kind if names(&system.limits.removed_faults, kind) => false,
+        kind if is_removed(system, kind) => false,
         // A sweep crashes all machines.
         StepKind::Sweep if system.limits.out_max.is_some() => false,
         kind if has_one_machine && LINK_FAULTS.contains(&kind) => false,
@@ -85,6 +85,16 @@ pub fn expected_step_kinds(system: &SystemFile) -> Vec<StepKind> {
 /// Whether the `faults` key in `[run]` explicitly lists this kind of step.
 pub fn is_listed_in_faults(system: &SystemFile, kind: StepKind) -> bool {
     names(&system.limits.faults, kind)
+}
+
+/// Whether `without-faults` lists this kind of step.
+pub fn is_removed(system: &SystemFile, kind: StepKind) -> bool {
+    names(&system.limits.removed_faults, kind)
+}
+
+/// Returns the faults that `faults` and `with-faults` list.
+pub fn named_faults(system: &SystemFile) -> impl Iterator<Item = &str> {
+    system.limits.faults.iter().chain(&system.limits.added_faults).map(String::as_str)
 }
 
 fn names(list: &[String], kind: StepKind) -> bool {

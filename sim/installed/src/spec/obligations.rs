@@ -8,12 +8,7 @@
 #[cfg(test)]
 mod keys;
 
-use std::collections::BTreeMap;
-
-use harness::{
-    evidence::Term,
-    obligations::{CAMPAIGN_RUNS, DEFAULT_RUNS},
-};
+use harness::{evidence::Term, obligations::CAMPAIGN_RUNS};
 
 use super::{
     Node, SystemFile, faults, operations,
@@ -23,12 +18,6 @@ use super::{
 };
 
 pub use super::terms::ObligationKind;
-
-/// Five seeds turn on four of a file's failpoint actions, so this many give each action more than two turns.
-const RUNS_PER_FAILPOINT_ACTION: u64 = 3;
-
-/// As few as one seed in 225 damages a file, and it picks a pattern at random.
-const RUNS_PER_DAMAGE_PATTERN: u64 = 3000;
 
 /// Something that a system file declares, such as an admin command or a kind of fault. A pass counts only if at least
 /// one run exercised it.
@@ -64,24 +53,23 @@ impl Obligation {
         self.kind.with(&names[..used])
     }
 
-    /// If the file names this obligation explicitly, returns how many runs like this one must meet it at least once.
-    /// `admin` is the table or the upgrade that the run's scenario is about.
-    pub fn runs_granted(&self, system: &SystemFile, admin: Option<&str>) -> Option<u64> {
+    /// If a default search owes this obligation, returns how many runs like this one it needs for that. `subject` is
+    /// the run's scenario, unless that is the general one.
+    pub fn runs_granted(&self, system: &SystemFile, subject: Option<&str>) -> Option<u64> {
         let operator = &system.operator;
+        let is_general = subject.is_none();
         let is_expected = |kind| faults::expected_step_kinds(system).contains(&kind);
         let is_drawn =
             |table: &Admin| table.is_in_random_plans && system.members().count() as u64 >= table.machines_min;
-        // One machine of each `[node.NAME]` table that random plans may pick.
-        let member_tables = |applies: fn(&Node) -> bool| -> BTreeMap<&String, &Node> {
-            let members = system.members().map(|node| &system.nodes[node]);
-            members.filter(|node| applies(node)).map(|node| (&node.kind, node)).collect()
+        let is_member_table = |applies: fn(&Node) -> bool| {
+            system.members().map(|node| &system.nodes[node]).any(|node| node.kind == self.qualifier && applies(node))
         };
         let is_required = match self.kind {
             ObligationKind::Workload | ObligationKind::Verify | ObligationKind::Property => true,
             ObligationKind::Sometimes => return Some(CAMPAIGN_RUNS),
             ObligationKind::Dump | ObligationKind::ReplicaCount => system.client.has_program(),
             // Another scenario concentrates on a few faults.
-            ObligationKind::Fault => admin.is_none() && system.limits.faults.contains(&self.name),
+            ObligationKind::Fault => is_general && faults::named_faults(system).any(|name| name == self.name),
             // An invariant with several properties still checks something in a run with one machine.
             ObligationKind::Invariant => {
                 let compares =
@@ -89,44 +77,37 @@ impl Obligation {
                 let has_others = operator.all_invariants().any(|it| it.name == self.name && it.properties.len() > 1);
                 !(compares && has_others && system.data_nodes().len() < 2)
             }
-            ObligationKind::Admin if operator.admins.iter().any(|it| it.name == self.name && it.may_refuse) => {
-                return admin.is_none_or(|admin| admin == self.name).then_some(CAMPAIGN_RUNS);
+            ObligationKind::Role => {
+                is_general && operator.roles.iter().any(|(name, role)| *name == self.name && role.fact().is_some())
             }
-            ObligationKind::Admin if admin.is_some() => admin == Some(&self.name),
-            // The scenario of a campaign mixes all tables with everything else.
-            ObligationKind::Admin => {
-                let table = operator.admins.iter().find(|table| table.name == self.name)?;
-                return is_drawn(table).then_some(CAMPAIGN_RUNS);
-            }
+            ObligationKind::Admin if !is_general => subject == Some(&self.name),
+            ObligationKind::Admin => operator.admins.iter().any(|table| table.name == self.name && is_drawn(table)),
             // Any table may be the one that starts it.
-            ObligationKind::Spare if operator.admins.is_empty() => true,
-            ObligationKind::Spare if admin.is_none() => {
-                return operator.admins.iter().all(is_drawn).then_some(CAMPAIGN_RUNS);
+            ObligationKind::Spare => operator.admins.is_empty() || (is_general && operator.admins.iter().all(is_drawn)),
+            ObligationKind::Upgrade => {
+                is_expected(StepKind::Upgrade) && subject.is_none_or(|subject| subject == UPGRADE_SCENARIO)
             }
-            ObligationKind::Upgrade | ObligationKind::Rollback if is_expected(StepKind::Upgrade) => {
-                return match admin {
-                    Some(UPGRADE_SCENARIO) if self.kind == ObligationKind::Upgrade => Some(DEFAULT_RUNS),
-                    // Only some plans roll back, and not every machine.
-                    Some(UPGRADE_SCENARIO) => Some(CAMPAIGN_RUNS),
-                    None if self.kind == ObligationKind::Upgrade => Some(CAMPAIGN_RUNS),
-                    None => Some(5 * CAMPAIGN_RUNS),
-                    Some(_) => None,
-                };
+            ObligationKind::Rollback => is_expected(StepKind::Upgrade) && is_general,
+            ObligationKind::Failpoint => {
+                is_general
+                    && is_expected(StepKind::Failpoint)
+                    && is_member_table(|node| faults::has_opted_in(node, StepKind::Failpoint))
             }
-            ObligationKind::Failpoint if admin.is_none() && is_expected(StepKind::Failpoint) => {
-                let tables = member_tables(|node| faults::has_opted_in(node, StepKind::Failpoint));
-                let actions: usize = tables.values().map(|node| node.failpoints.len()).sum();
-                let runs = DEFAULT_RUNS.max(RUNS_PER_FAILPOINT_ACTION * actions as u64);
-                return tables.contains_key(&self.qualifier).then_some(runs);
-            }
-            ObligationKind::Damage if admin.is_none() && system.has_faults => {
-                let tables = member_tables(|node| !node.damage.is_empty());
-                let patterns: usize = tables.values().map(|node| node.damage.len()).sum();
-                return tables.contains_key(&self.qualifier).then_some(RUNS_PER_DAMAGE_PATTERN * patterns as u64);
+            ObligationKind::Damage => {
+                is_general
+                    && system.has_faults
+                    && !faults::is_removed(system, StepKind::Damage)
+                    && is_member_table(|node| !node.damage.is_empty())
             }
             _ => false,
         };
-        is_required.then_some(DEFAULT_RUNS)
+        is_required.then_some(1)
+    }
+
+    /// Whether this is a check of the system's results, as opposed to a fault or an operation.
+    pub fn is_property(&self) -> bool {
+        use ObligationKind::{Dump, Invariant, Property, Verify, Workload};
+        matches!(self.kind, Workload | Verify | Property | Invariant | Dump)
     }
 
     /// Returns the reason that the summary prints if no run exercised this part of the system file, and none recorded a
@@ -233,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_must_reach_the_rare_parts_of_a_file_after_the_documented_runs() {
+    fn a_default_search_owes_the_declarations_of_a_file() {
         let node = "[node.db]\ncount = 2\ncommand = 'a'\nupgrade = 'b'\ndamage = ['x', 'y']\n";
         let granted = |rest: &str, kind, scenario| {
             let system = SystemFile::parse_for_plan(&format!("{node}{rest}"), ".").expect("the file is valid");
@@ -241,15 +222,14 @@ mod tests {
             obligation.runs_granted(&system, scenario)
         };
         let verify = "[client]\nverify = 'c'\n";
-        for (kind, scenario, runs) in [
-            (ObligationKind::Verify, None, 20),
-            (ObligationKind::Upgrade, Some(UPGRADE_SCENARIO), 20),
-            (ObligationKind::Upgrade, None, 200),
-            (ObligationKind::Rollback, Some(UPGRADE_SCENARIO), 200),
-            (ObligationKind::Rollback, None, 1_000),
-            (ObligationKind::Damage, None, 6_000),
+        for (kind, scenario) in [
+            (ObligationKind::Verify, None),
+            (ObligationKind::Upgrade, Some(UPGRADE_SCENARIO)),
+            (ObligationKind::Upgrade, None),
+            (ObligationKind::Rollback, None),
+            (ObligationKind::Damage, None),
         ] {
-            assert_eq!(granted(verify, kind, scenario), Some(runs), "{kind:?} in {scenario:?}");
+            assert_eq!(granted(verify, kind, scenario), Some(1), "{kind:?} in {scenario:?}");
         }
         assert_eq!(granted(&format!("{verify}[run]\nfaults = ['kill']"), ObligationKind::Upgrade, None), None);
     }

@@ -178,6 +178,8 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
         alarms: read_patterns(run_key("alarms"))?,
         named_scenarios: super::scenarios::read(file, text)?,
         facts: read_patterns(run_key("facts"))?,
+        exempt: read_patterns(run_key("exempt"))?,
+        default_work: run_key("work").map(|spot| u64::read(&spot)).transpose()?,
         excuses_panics: run_key("excuse-panics").map_or(Ok(true), |spot| bool::read(&spot))?,
         crates: read_patterns(run_key("crates"))?.iter().map(|name| name.replace('-', "_")).collect(),
         has_rollback: read_or(run_key("rollback"), true)?,

@@ -121,8 +121,9 @@ pub fn references_to_wildcards(text: &str, directory: &Path) -> String {
 ///
 /// Secrets are skipped, because they are not settings: each member of a team may have a different one.
 pub fn setting_outlines(system: &SystemFile) -> Vec<(String, String)> {
-    let outline = |Reference { name, value, .. }| {
-        let value = value.filter(|value| !compose::is_secret(&name, value))?;
+    let outline = |Reference { name, value, file, .. }| {
+        // A `Cluster` passes its variables without a file, and does not say which are secrets.
+        let value = value.filter(|value| file.is_some() && !compose::is_secret(&name, value))?;
         Some((name, compose::outline(&value)))
     };
     find_references(&system.text, Path::new(&system.directory)).into_iter().filter_map(outline).collect()

@@ -87,6 +87,8 @@ pub struct Login {
     pub user: u32,
     /// The `env` key. Values may refer to other variables, as in `/opt/db/bin:$PATH`.
     pub env: Variables,
+    /// The `literal-env` key of a table without an image.
+    pub literal_env: Variables,
     /// The image in which the commands run, with its settings. An image defines its own users.
     pub container: Option<Arc<Container>>,
 }
@@ -99,13 +101,19 @@ impl Login {
             Some(spot) if container.is_none() => read_user_id(&spot)?,
             _ => 0,
         };
-        Ok(Self { user, env: read_env(table)?, container })
+        let literal_env = if container.is_none() { read_variable_table(table, "literal-env")? } else { Vec::new() };
+        Ok(Self { user, env: read_env(table)?, literal_env, container })
     }
 }
 
 /// Parses the environment variables in a table's `env` key. Returns an empty list if the key is absent.
 pub fn read_env(table: &Fields<'_, '_>) -> Result<Variables, PlanError> {
-    let Some(spot) = table.spot("env") else { return Ok(Vec::new()) };
+    read_variable_table(table, "env")
+}
+
+/// Parses the environment variables under `key`. Returns an empty list if the key is absent.
+pub fn read_variable_table(table: &Fields<'_, '_>, key: &str) -> Result<Variables, PlanError> {
+    let Some(spot) = table.spot(key) else { return Ok(Vec::new()) };
     spot.fields("the table of variables")?.spots().map(|(_, spot)| read_variable(&spot)).collect()
 }
 

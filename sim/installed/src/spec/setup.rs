@@ -90,15 +90,17 @@ impl Setup for SystemFile {
     }
 
     fn renewed(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
-        stale::require_current_binaries(self).map_err(|error| error.to_string())?;
+        self.require_current_build()?;
         repin::to_current(self, path, upgrade).map_err(|error| error.to_string())
     }
 
     fn outdated(&self) -> Vec<String> {
         let shell_changes = self.shell().map(test::Shell::changed_variable_messages).unwrap_or_default();
-        let stale_binary = Vec::from_iter(stale::require_current_binaries(self).err().map(|error| error.to_string()));
-        [repin::outdated_image_messages(self), secrets::changed_variable_messages(self), shell_changes, stale_binary]
-            .concat()
+        [repin::outdated_image_messages(self), secrets::changed_variable_messages(self), shell_changes].concat()
+    }
+
+    fn require_current_build(&self) -> Result<(), String> {
+        stale::require_current_binaries(self).map_err(|error| error.to_string())
     }
 
     fn in_folder(&self, directory: &Path) -> Option<Self> {

@@ -320,6 +320,7 @@ terms! {
         DiskError "disk-error" "an exit of `{0}`: its disk had just failed",
         FailedCall "failed-call" "an exit or an alarm of `{0}`: one of its calls had just failed",
         InjectedPanic "injected-panic" "an exit or an alarm of `{0}`: one of its failpoints had just panicked",
+        ReturnedFailpoint "returned-failpoint" "an exit of `{0}`: one of its failpoints had just returned",
         Watchdog "watchdog" "an exit of `{0}`: a long hold alone causes it, as it would trip a watchdog",
         RestartPolicy "restart" "an exit of `{0}`: `restart` allows it",
         Joining "joining" "an exit of `{0}`: a procedure started it among faults",
@@ -338,6 +339,7 @@ terms! {
         ExcusedAlarm "excused-alarm" "excused an alarm of `{0}`: {1}",
         ExcusedPanic "excused-panic" "excused a panic of `{0}`: {1}",
         ThreadException "thread-exception" "uncaught in a thread of `{0}`: {1}",
+        NotStopped "not-stopped" "a shutdown of `{0}` never ended, so it was killed",
         InjectedAlarm "injected-alarm"
             "an alarm of `{0}` reports a disk error that Reenact injected; to accept it, narrow the pattern in \
              `alarms` or add the failure to `known`: {1}",

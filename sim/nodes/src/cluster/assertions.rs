@@ -1,12 +1,7 @@
 //! Makes the assertions of the Antithesis SDK count: a false one fails the run, and the others are obligations.
 
 use env::event::Facts;
-use harness::{
-    check::Violation,
-    obligations::{CAMPAIGN_RUNS, DEFAULT_RUNS},
-    properties::SdkAssertion,
-    recorder::Stamp,
-};
+use harness::{check::Violation, obligations::CAMPAIGN_RUNS, properties::SdkAssertion, recorder::Stamp};
 
 use super::{
     obligations::{self, Subject},
@@ -22,7 +17,7 @@ pub(super) fn watch<F: Facts>(run: &Run<Declared<F>>) {
         let Some(assertion) = SdkAssertion::from_line(line) else { return };
         let Some((kind, holds)) = assertion.result() else { return };
         if assertion.must_hit {
-            let runs = if kind == "always" { DEFAULT_RUNS } else { CAMPAIGN_RUNS };
+            let runs = if kind == "always" { 1 } else { CAMPAIGN_RUNS };
             let runs = obligations::is_random(&plan).then_some(runs);
             Subject::Assertion.rows(assertion.name(), holds.is_some(), runs).for_each(|row| recorder.note(row));
         }

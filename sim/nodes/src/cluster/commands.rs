@@ -13,12 +13,13 @@ use std::{
 
 use cluster::{
     Definition, Entry, Simulator, mistakes,
-    test::{self, Expectation, KeptPlans, Simulation},
+    test::{self, Expectation, KeptPlans, Runner, Simulation},
 };
 use env::event::Facts;
 use harness::{
     cli, exit,
     invocation::{self, SelectedTest},
+    sources::{self, StaleBinary},
 };
 
 use super::{
@@ -81,11 +82,14 @@ fn run_in_child<F: Facts>(mut cluster: Definition<F>, command: Option<(&str, Exp
         None => {}
     }
 
+    let workspace = test::Workspace::read();
+    let listed = std::env::current_exe().and_then(|binary| workspace.list_test_sources(&binary));
+    listed.unwrap_or_else(|error| panic!("cannot list the sources of this test beside its binary: {error}"));
     let run = |mut arguments: Vec<OsString>, expectation: Expectation<'_>| {
         if arguments.first().is_some_and(|command| command == "run" || command == "replay")
             && !arguments.contains(&"--out".into())
         {
-            arguments.extend(["--out".into(), simulation.directory(&test::Workspace::read()).into()]);
+            arguments.extend(["--out".into(), simulation.directory(&workspace).into()]);
         }
         let output = selection
             .command()
@@ -108,7 +112,7 @@ fn run_in_child<F: Facts>(mut cluster: Definition<F>, command: Option<(&str, Exp
     let mut left_out = support::remove_programs(&mut cluster);
     let mut summary = String::new();
     for directory in &cluster.regressions {
-        let plans = KeptPlans::find(directory, false);
+        let plans = KeptPlans::find(directory, Runner::Madsim).unwrap_or_else(|mistake| panic!("{mistake}"));
         left_out.extend(plans.left_out);
         if !plans.arguments.is_empty() {
             summary += &run([vec!["replay".into(), "--present".into()], plans.arguments].concat(), Expectation::PASS);
@@ -125,8 +129,19 @@ fn serve<F: Facts>(cluster: Definition<F>, test: &str) -> ! {
     IS_SERVING.store(true, Relaxed);
     invocation::follow_parent();
     cli::output::print(SERVING);
+    if let Err(stale) = require_current_build() {
+        let _ = writeln!(std::io::stderr(), "error: {stale}");
+        std::process::exit(exit::USAGE.into());
+    }
     let code = command_line(cluster, test);
     std::process::exit((0..=u8::MAX).find(|status| ExitCode::from(*status) == code).unwrap_or(exit::VOID).into())
+}
+
+/// Reports print commands with the path of the test's binary, which cargo does not rebuild for them.
+fn require_current_build() -> Result<(), StaleBinary> {
+    let is_command = !harness::pool::worker::is_worker() && std::env::var_os("CARGO_PKG_NAME").is_none();
+    let binary = std::env::current_exe().ok().filter(|_| is_command);
+    binary.map_or(Ok(()), |binary| sources::require_listed_current(&binary))
 }
 
 /// The line after which the command's output begins. Without it, status 0 would only mean that no test matched.

@@ -157,13 +157,13 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
         };
 
         let Body::Task(main) = &group.body else { unreachable!("the command line refuses other groups") };
-        let (nodes, has_traced_facts) = (setup.node_names(), self.cluster.has_traced_facts);
+        let (nodes, traced_run) = (setup.node_names(), self.cluster.has_traced_facts.then(|| self.runner.run.clone()));
         let mut founders = peers.clone();
         founders.retain(|peer| self.cluster.spare_operation(peer).is_none());
         let (joins, settings) = (self.operator.on_start(name), setup.named_settings());
         self.runner.start_from(group.place, name, move |handle, env| {
-            if has_traced_facts {
-                traced::watch(&handle, &env);
+            if let Some(run) = &traced_run {
+                traced::watch(run, &handle, &env);
             }
             let stop = Arc::new(StopRequest { handle: handle.clone(), is_handled: AtomicBool::new(false) });
             let mut me =

@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use cluster::{Tolerate, definition::LOSS};
+use cluster::{ROLLBACK, Tolerate};
 use env::event::Facts;
 use harness::{
     Outcome, Plan, RunOptions,
@@ -20,7 +20,7 @@ use harness::{
     event::path_matches,
     evidence::{Ending, Evidence, Row, Term},
     limits::Limit,
-    obligations::{CAMPAIGN_RUNS, DEFAULT_RUNS},
+    obligations::CAMPAIGN_RUNS,
     plan::{Nanos, Needs, RecordedFailure, When, vocabulary},
 };
 
@@ -56,11 +56,12 @@ pub(super) enum Subject {
     Fact,
     Loss,
     Damage,
+    Step,
 }
 
 impl Subject {
     /// The kind of each subject's terms, the words before its name, and the reason why it is unmet.
-    const TABLE: [(&str, &str, &str); 12] = [
+    const TABLE: [(&str, &str, &str); 13] = [
         ("invariant", "the invariant", "it returned `None` for every event"),
         ("eventually", "the property", "it returned `None` for every event after the faults"),
         ("sometimes", "the state", "no run reached it"),
@@ -73,9 +74,15 @@ impl Subject {
         ("fact", "the fact", "no process reported it"),
         ("loss", "the step", "it never took effect; see whether `allow_loss` or `at_most_out` forbids it"),
         ("damage", "damage to the files", "no file with durable bytes matched, or `allow_loss` forbids it"),
+        ("step", "the step", "it never took effect"),
     ];
 
-    /// Returns the rows of one obligation. It must be met once `runs_granted` runs like this one have missed it.
+    /// Returns the row that makes a default search owe an obligation.
+    pub(super) fn required(self, name: &str) -> Row {
+        Row::Required(Term::new(Self::TABLE[self as usize].0, &[name]), 1)
+    }
+
+    /// Returns the rows of one obligation. A default search must meet it if it has `runs_granted` runs like this one.
     pub(super) fn rows(self, name: &str, is_met: bool, runs_granted: Option<u64>) -> impl Iterator<Item = Row> + use<> {
         let (kind, _, why) = Self::TABLE[self as usize];
         let term = Term::new(kind, &[name]);
@@ -145,51 +152,71 @@ pub(super) fn add_evidence<F: Facts>(
     outcome: &mut Outcome,
 ) {
     let (cluster, stats) = (&installed::<F>().cluster, &outcome.stats);
-    let [soon, late] = [DEFAULT_RUNS, CAMPAIGN_RUNS].map(|runs| is_random(plan).then_some(runs));
+    let [owed, late] = [1, CAMPAIGN_RUNS].map(|runs| is_random(plan).then_some(runs));
     let mut rows = vec![Row::Limit(Limit::SharedGlobals)];
+
+    rows.extend(cluster.exempt.iter().map(|name| Row::Exempt((*name).to_owned())));
+    if cluster.scenarios.iter().any(|(name, _)| *name == plan.scenario) {
+        rows.push(Row::Written);
+    }
 
     let is_off = |name: &str| options.without_checks.iter().chain(&plan.without_checks).any(|off| off == name);
     for name in cluster.invariants.iter().map(|invariant| invariant.name).filter(|name| !is_off(name)) {
-        rows.extend(Subject::Invariant.rows(name, stats.checks_reached.iter().any(|other| other == name), soon));
+        let has_checked = stats.checks_reached.iter().any(|other| other == name);
+        rows.extend(Subject::Invariant.rows(name, has_checked, Some(1)));
+        rows.push(Row::Property(name.to_owned(), has_checked));
     }
     for goal in &state.goals {
-        rows.extend(Subject::Eventually.rows(goal.name, goal.latest.is_some(), soon));
+        rows.extend(Subject::Eventually.rows(goal.name, goal.latest.is_some(), Some(1)));
+        rows.push(Row::Property(goal.name.to_owned(), goal.latest.is_some()));
+    }
+    if cluster.registers.is_some() {
+        rows.push(Row::Property("linearizable".to_owned(), state.successes > 0));
     }
     for goal in &state.sometimes {
         rows.extend(Subject::Sometimes.rows(goal.name, goal.has_held, late));
     }
     for (name, _) in &cluster.operations {
         let has_succeeded = stats.coverage.operations_by_kind.get(*name).is_some_and(|it| it.succeeded > 0);
-        rows.extend(Subject::Operation.rows(name, has_succeeded, late.filter(|_| !cluster.without.contains(&"admin"))));
+        rows.extend(Subject::Operation.rows(name, has_succeeded, owed.filter(|_| !cluster.without.contains(&"admin"))));
     }
     let is_drawn = |kind| !cluster.without.contains(&kind);
-    let has_guard = cluster.has_guard(LOSS);
-    for (kind, is_declared) in
-        [("wipe", cluster.has_wipes()), ("lose", has_guard && cluster.tolerated.contains(&Tolerate::LostMinority))]
-    {
+    let has_minority = cluster.groups.iter().any(|group| *group.range().end() > 2);
+    let loses_nodes = has_minority && cluster.tolerated.contains(&Tolerate::LostMinority);
+    for (kind, is_declared) in [("wipe", cluster.has_wipes()), ("lose", loses_nodes)] {
         if is_declared && is_drawn(kind) {
-            rows.extend(Subject::Loss.rows(kind, state.losses.contains(kind), late));
+            rows.extend(Subject::Loss.rows(kind, state.losses.contains(kind), owed));
+        }
+    }
+    let has_upgrades = cluster.releases.len() > 1 && is_drawn("upgrade");
+    for (kind, is_declared, is_met) in [
+        ("upgrade", has_upgrades, state.has_upgraded),
+        (ROLLBACK, has_upgrades, state.has_rolled_back),
+        ("disk-fault", cluster.tolerated.contains(&Tolerate::DiskErrors), state.has_disk_error),
+    ] {
+        if is_declared && is_drawn(kind) {
+            rows.extend(Subject::Step.rows(kind, is_met, owed));
         }
     }
     for pattern in cluster.damaged_files().into_iter().filter(|_| is_drawn("damage-file")) {
         let is_met = state.damaged_files.iter().any(|path| path_matches(pattern, path));
-        rows.extend(Subject::Damage.rows(pattern, is_met, late));
+        rows.extend(Subject::Damage.rows(pattern, is_met, owed));
     }
     for name in vocabulary::sites::<Declared<F>>().map(|site| site.name()) {
-        rows.extend(Subject::Failpoint.rows(name, stats.coverage.points_reached.contains_key(name), late));
+        rows.extend(Subject::Failpoint.rows(name, stats.coverage.points_reached.contains_key(name), owed));
     }
     for (kind, is_seen) in cluster.messages.iter().zip(messages) {
-        rows.extend(Subject::Message.rows(kind, is_seen.load(Relaxed), late));
+        rows.extend(Subject::Message.rows(kind, is_seen.load(Relaxed), owed));
     }
     for ((name, _), holder) in cluster.roles.iter().zip(&state.roles) {
-        rows.extend(Subject::Role.rows(name, holder.is_some(), late));
+        rows.extend(Subject::Role.rows(name, holder.is_some(), owed));
     }
     if cluster.registers.is_some()
         && cluster.scenarios.iter().any(|(name, _)| *name == plan.scenario)
         && expects_load(plan)
     {
         let is_met = state.before_faults.as_ref().is_some_and(|[_, last]| last.has_write);
-        rows.extend(Subject::Load.rows(&plan.scenario, is_met, Some(DEFAULT_RUNS)));
+        rows.extend(Subject::Load.rows(&plan.scenario, is_met, Some(1)));
     }
 
     let facts = F::kinds();

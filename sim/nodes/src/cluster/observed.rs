@@ -29,6 +29,9 @@ pub(super) struct Observed<F> {
     /// The kinds of steps that have taken a node's disk.
     pub(super) losses: BTreeSet<String>,
     pub(super) damaged_files: BTreeSet<String>,
+    pub(super) has_disk_error: bool,
+    pub(super) has_upgraded: bool,
+    pub(super) has_rolled_back: bool,
     /// The time at which a fault last began or ended, or a process started.
     pub(super) disturbed_ns: u64,
     pub(super) past: Past,
@@ -106,6 +109,9 @@ impl<F: Facts> State<Declared<F>> for Observed<F> {
             guards: cluster.guards.iter().map(guard).collect(),
             losses: BTreeSet::new(),
             damaged_files: BTreeSet::new(),
+            has_disk_error: false,
+            has_upgraded: false,
+            has_rolled_back: false,
             disturbed_ns: 0,
             roles: vec![None; cluster.roles.len()],
             names: header.nodes.clone(),
@@ -132,6 +138,10 @@ impl<F: Facts> State<Declared<F>> for Observed<F> {
                 let release = installed::<F>().cluster.release_position(release.as_str());
                 self.disturbed_ns = event.time_ns;
                 let start = &mut self.starts[usize::from(event.node)];
+                if let (Some(old), Some(new)) = (start.release, release) {
+                    self.has_upgraded |= new > old;
+                    self.has_rolled_back |= new < old;
+                }
                 *start = Start {
                     time_ns: event.time_ns,
                     release,
@@ -153,6 +163,7 @@ impl<F: Facts> State<Declared<F>> for Observed<F> {
             Body::Simulator(SimulatorEvent::DiskFault { kind, path }) if kind.as_str() == "rot" => {
                 self.damaged_files.insert(path.as_str().to_owned());
             }
+            Body::Simulator(SimulatorEvent::DiskError { injected, .. }) => self.has_disk_error |= injected,
             Body::Client(_) | Body::Simulator(_) => {}
         }
         self.guards.iter_mut().for_each(|guard| guard.on(event));

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::runner::{
     knobs,
-    random::{self, Changes, Menu, OperationTargets, log_uniform, one_of},
+    random::{self, Changes, Declaration, Menu, OperationTargets, log_uniform, one_of},
 };
 
 pub(super) fn recording<F: Facts>() -> Plan<Declared<F>> {
@@ -44,19 +44,26 @@ pub(super) fn random<F: Facts>(
     let cluster = &installed::<F>().cluster;
     let stream = &mut Seed::new(seed).split("cluster").stream();
     let mut shape = Shape::recorded(recording);
+    let declaration = Declaration::of_seed(seed, &largest_menu::<F>());
+    let loses_nodes = matches!(declaration, Some(Declaration::LostMinority | Declaration::LostMajority));
     for (count, group) in shape.counts.iter_mut().zip(&cluster.groups) {
         // A small cluster runs faster, and shows most bugs.
         *count = if stream.ratio(1, 2) { *count } else { stream.range(group.range()) };
+        if loses_nodes {
+            *count = *group.range().end();
+        }
     }
     let releases = &cluster.releases;
-    let upgrade = (releases.len() > 1 && stream.ratio(1, 2)).then(|| {
-        let old = stream.below(releases.len() as u64 - 1) as usize;
-        (releases[old], releases[old + 1])
-    });
+    let upgrade =
+        (releases.len() > 1 && (stream.ratio(1, 2) || declaration == Some(Declaration::Upgrade))).then(|| {
+            let old = stream.below(releases.len() as u64 - 1) as usize;
+            (releases[old], releases[old + 1])
+        });
     shape.release = upgrade.map(|(old, _)| old).or(stream.pick(releases).copied()).unwrap_or_default().to_owned();
     shape.draw_settings(seed);
 
     let mut menu = menu(&shape, upgrade);
+    menu.declaration = declaration;
     recording.inspect(|recording| menu.add_recording::<Declared<F>>(recording, &Shape::smallest()));
     // These clients work until the end, although they report no facts.
     menu.active_for.take_if(|_| cluster.registers.is_some());
@@ -103,10 +110,14 @@ pub(super) fn named<F: Facts>(
 }
 
 pub(super) fn left_out<F: Facts>() -> Vec<LeftOut> {
+    largest_menu::<F>().left_out()
+}
+
+fn largest_menu<F: Facts>() -> Menu {
     let cluster = &installed::<F>().cluster;
     let mut largest = Shape::<F>::smallest();
     largest.counts = cluster.groups.iter().map(|group| *group.range().end()).collect();
-    menu(&largest, cluster.releases.first_chunk().map(|[old, new]| (*old, *new))).left_out()
+    menu(&largest, cluster.releases.first_chunk().map(|[old, new]| (*old, *new)))
 }
 
 fn add_load<F: Facts>(plan: &mut Plan<Declared<F>>, pause: Nanos, stream: &mut Stream) {

@@ -8,6 +8,7 @@
 //! [`short`], and have no unrelated fault. Some plans are [`long`] instead, for the timers that a run without faults
 //! does not reveal.
 
+mod declarations;
 mod episodes;
 mod failpoints;
 mod faults;
@@ -26,14 +27,15 @@ use harness::{
 };
 
 use self::recovery::Opening;
-pub use self::{
-    failpoints::Failpoints,
-    targets::{Target, declared_targets},
-};
 pub(crate) use self::{
+    declarations::Declaration,
     members::Changes,
     menu::{Menu, OperationTargets},
     recovery::CATCH_UP,
+};
+pub use self::{
+    failpoints::Failpoints,
+    targets::{Target, declared_targets},
 };
 use super::{Action, knobs};
 
@@ -65,7 +67,10 @@ pub(crate) fn recording_plan<S: System<Action = Action>>(setup: S::Setup) -> Pla
 /// Adds knobs and steps to an empty plan. Returns the time within which its episodes begin.
 pub(crate) fn add_faults<S: System<Action = Action>>(plan: &mut Plan<S>, mut menu: Menu) -> Nanos {
     let root = Seed::new(plan.seed).split(SCENARIO);
-    let opening = Opening::draw(&mut menu, root.split("recovery"));
+    let opening = match menu.declaration {
+        None | Some(Declaration::LostMajority) => Opening::draw(&mut menu, root.split("recovery")),
+        Some(_) => declarations::opening(&mut menu, &mut root.split("declaration").stream()),
+    };
     // A system that starts slowly may still have quick timers, so some plans only wait for its start.
     let is_quick = menu.pace > 1 && root.split("pace").stream().ratio(1, 3);
     let turn = Turn::of(plan.seed);

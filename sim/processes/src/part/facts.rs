@@ -4,19 +4,23 @@
 //! other processes is no log, so they use the file of the Antithesis SDK.
 
 use std::{
+    cell::RefCell,
     fs::File,
     io::{self, Write as _},
-    sync::OnceLock,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use cluster::{
     Definition,
-    traced::{self, Line},
+    traced::{Line, RuledOut},
 };
 use env::{EventSink, event::Facts};
-use runs::plan::FactSpec;
+use runs::{plan::FactSpec, run::HIDDEN_FACT};
 use serde_json::{Map, Value, json};
-use tracing_core::{Event, Level, LevelFilter, Metadata, Subscriber, dispatcher, span};
+use tracing_core::{Event, Interest, Level, LevelFilter, Metadata, Subscriber, dispatcher, span};
 use tracing_log::{LogTracer, NormalizeEvent as _};
 use tracing_subscriber::{Layer, layer::Context};
 
@@ -30,9 +34,15 @@ const NAME_FIELD: &str = "reenact-fact";
 
 static REPORTER: OnceLock<Reporter> = OnceLock::new();
 
+thread_local! {
+    static RULED_OUT: RefCell<RuledOut> = RefCell::default();
+}
+
 struct Reporter {
-    kinds: Vec<FactSpec>,
-    has_traced_facts: bool,
+    /// The facts that `tracing` events can be.
+    traced_kinds: Vec<FactSpec>,
+    /// For each of them, whether the run knows that it may be hidden.
+    is_suspected: Vec<AtomicBool>,
     /// The name of a client, and the file of the SDK.
     client: Option<(String, File)>,
 }
@@ -48,22 +58,48 @@ pub(super) fn begin<F: Facts>(cluster: &Definition<F>, client: Option<String>) {
     let has_own_subscriber = cluster.has_own_subscriber && client.is_none();
     let open = || File::options().append(true).open(variable("ANTITHESIS_SDK_LOCAL_OUTPUT")).expect("each run has it");
     // A client may use the node's library, whose events are no facts of the cluster.
-    let has_traced_facts = cluster.has_traced_facts && client.is_none();
+    let traced_kinds = if cluster.has_traced_facts && client.is_none() { F::kinds() } else { Vec::new() };
     let reporter = REPORTER.get_or_init(|| Reporter {
-        kinds: F::kinds(),
-        has_traced_facts,
+        is_suspected: traced_kinds.iter().map(|_| AtomicBool::new(false)).collect(),
+        traced_kinds,
         client: client.map(|name| (name, open())),
     });
     if !has_own_subscriber {
-        // The body of the test may have installed others, and a fact that they hide shows as a gap.
-        let _ = dispatcher::set_global_default(Printer(reporter).into());
+        if dispatcher::set_global_default(Printer(reporter).into()).is_err() {
+            let why = "the test's body installs a subscriber, which hides it; remove that, or call `own_subscriber`";
+            (0..reporter.traced_kinds.len()).for_each(|position| reporter.suspect(position, why));
+        }
         let _ = LogTracer::init_with_filter(log::LevelFilter::Info);
     }
 }
 
 impl Reporter {
-    fn is_fact(&self, line: &Line) -> bool {
-        self.has_traced_facts && self.kinds.iter().any(|kind| kind.name == line.message)
+    fn may_be_fact(&self, metadata: &Metadata<'_>) -> bool {
+        // A thread may log while its variables are destroyed.
+        let may_be_fact = |places: &RefCell<RuledOut>| places.borrow().may_be_fact(metadata, &self.traced_kinds);
+        !self.traced_kinds.is_empty() && RULED_OUT.try_with(may_be_fact).unwrap_or(true)
+    }
+
+    /// Reports an event if it is a fact, and otherwise returns its contents.
+    fn take_fact(&self, event: &Event<'_>) -> Option<Line> {
+        let line = Line::of(event);
+        if self.traced_kinds.iter().any(|kind| kind.name == line.message) {
+            self.report(&line.message, line.fields);
+            return None;
+        }
+        let _ = RULED_OUT.try_with(|places| places.borrow_mut().insert(event.metadata()));
+        for (position, _) in self.traced_kinds.iter().enumerate().filter(|(_, kind)| line.resembles(kind)) {
+            self.suspect(position, &format!("a node logs `{}` instead", line.message));
+        }
+        Some(line)
+    }
+
+    /// Tells the run that the search must see this fact, because something may hide it.
+    fn suspect(&self, position: usize, why: &str) {
+        if !self.is_suspected[position].swap(true, Relaxed) {
+            let line = json!({ HIDDEN_FACT: [self.traced_kinds[position].name, why] });
+            let _ = io::stderr().write_all(format!("\n{line}\n").as_bytes());
+        }
     }
 
     fn report(&self, name: &str, mut fields: Map<String, Value>) {
@@ -98,11 +134,8 @@ struct FactsLayer;
 
 impl<S: Subscriber> Layer<S> for FactsLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        if let Some(reporter) = REPORTER.get().filter(|it| traced::may_be_fact(event.metadata(), &it.kinds)) {
-            let line = Line::of(event);
-            if reporter.is_fact(&line) {
-                reporter.report(&line.message, line.fields);
-            }
+        if let Some(reporter) = REPORTER.get().filter(|reporter| reporter.may_be_fact(event.metadata())) {
+            reporter.take_fact(event);
         }
     }
 }
@@ -111,20 +144,23 @@ impl<S: Subscriber> Layer<S> for FactsLayer {
 struct Printer(&'static Reporter);
 
 impl Subscriber for Printer {
+    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
+        if metadata.is_span() { Interest::never() } else { Interest::sometimes() }
+    }
+
+    /// The question of `enabled!` has no message, so it may guard a fact.
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        traced::may_be_fact(metadata, if self.0.has_traced_facts { &self.0.kinds } else { &[] })
+        !metadata.is_span() && (*metadata.level() <= Level::INFO || self.0.may_be_fact(metadata))
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(if self.0.has_traced_facts { LevelFilter::TRACE } else { LevelFilter::INFO })
+        Some(if self.0.traced_kinds.is_empty() { LevelFilter::INFO } else { LevelFilter::TRACE })
     }
 
     fn event(&self, event: &Event<'_>) {
-        let (line, normalized) = (Line::of(event), event.normalized_metadata());
+        let normalized = event.normalized_metadata();
         let metadata = normalized.as_ref().unwrap_or(event.metadata());
-        if self.0.is_fact(&line) {
-            self.0.report(&line.message, line.fields);
-        } else if *metadata.level() <= Level::INFO {
+        if let Some(line) = self.0.take_fact(event).filter(|_| *metadata.level() <= Level::INFO) {
             let mut text = format!("{} {}: {}", metadata.level(), metadata.target(), line.message);
             text.extend(line.fields.iter().map(|(name, value)| format!(" {name}={value}")));
             let _ = io::stderr().write_all((text + "\n").as_bytes());

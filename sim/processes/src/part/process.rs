@@ -111,7 +111,7 @@ fn run_task<F: Facts>(cluster: &'static Definition<F>, runtime: Runtime, main: &
 fn outcome(exit: Exit) -> Outcome {
     match exit {
         Exit::Done => Ok(()),
-        Exit::Failed(error) => Err(error.as_ref().into()),
+        Exit::Failed(error) => Err(failpoints::attribute(error.as_ref()).into()),
     }
 }
 

@@ -115,6 +115,11 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Fails if a program of the setup is older than its sources.
+    fn require_current_build(&self) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Returns a copy of the setup that reads its files from `directory`, or `None` if it uses no files.
     fn in_folder(&self, directory: &Path) -> Option<Self> {
         let _ = directory;

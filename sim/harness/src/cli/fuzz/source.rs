@@ -59,7 +59,7 @@ impl PlanSource {
         defects: &[String],
     ) -> Result<Self, Refused> {
         let plans: Vec<AnyPlan> =
-            plan_files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<_, _>>()?;
+            plan_files.iter().map(|file| input::runnable_plan_file(systems, file)).collect::<Result<_, _>>()?;
         let tested = match (system_file, plans.first()) {
             (None, Some(plan)) => TestedSystem::without_file(plan.system),
             _ => TestedSystem::from_file(systems, system_file)?,

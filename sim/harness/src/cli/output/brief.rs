@@ -63,10 +63,14 @@ fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
 /// Returns the "not tested yet" line, which names the parts of the system file (`obligations`) that no run exercised.
 /// The line begins with the kinds of faults that were injected. It is empty if every part was exercised.
 fn not_tested_line(totals: &Totals, obligations: &[Obligation]) -> String {
-    // More seeds do not help if a message was renamed, so each fact has a line of its own.
+    // More seeds do not help if a message was renamed, so each fact and each property has a line of its own.
+    let has_own_line = |obligation: &&Obligation| {
+        let is_idle = totals.evidence.count(&Row::Property(obligation.exempt_name().to_owned(), false)) > 0;
+        is_idle || obligation.term.kind() == "fact"
+    };
     let unmet = obligations.iter().filter(|obligation| obligation.state != ObligationState::Met);
-    let (facts, unmet): (Vec<&Obligation>, Vec<_>) = unmet.partition(|obligation| obligation.term.kind() == "fact");
-    let mut text: String = facts.iter().map(|fact| fact.line() + "\n").collect();
+    let (separate, unmet): (Vec<&Obligation>, Vec<_>) = unmet.partition(has_own_line);
+    let mut text: String = separate.iter().map(|obligation| obligation.line() + "\n").collect();
     if unmet.is_empty() {
         return text;
     }

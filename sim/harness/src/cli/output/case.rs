@@ -117,7 +117,7 @@ impl Assessment {
                 let case = Case::inconclusive("obligations", &obligation.title(), &line);
                 Some(Case { headline: line, ..case })
             }
-            _ => Some(Case::inconclusive(CAMPAIGN_SUITE, &reason.title(), reason.explanation())),
+            _ => Some(Case::inconclusive(CAMPAIGN_SUITE, &reason.title(), &reason.explanation())),
         })
     }
 }

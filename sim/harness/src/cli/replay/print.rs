@@ -82,8 +82,8 @@ impl ReplayedRun<'_> {
         let evidence = &done.result.evidence;
         let mut summary = plan.system.backend.summary(plan, &done.result.stats.coverage, evidence);
         // A single plan exercises little of the system file, so list only the parts that no run could exercise.
-        summary
-            .extend(obligations::impossible(&obligations::from_evidence(plan.system, evidence)).map(Obligation::line));
+        let declared = obligations::from_evidence(plan.system, evidence);
+        summary.extend(obligations::impossible(&declared, evidence).into_iter().map(Obligation::line));
         summary.extend(unstated_guarantees(plan.system, evidence).iter().map(InconclusiveReason::line));
         text.push_str(&failure_text::summary_lines(&summary, "  "));
         if known::accepts(&plan.body.known_failures, plan, &done.result) {

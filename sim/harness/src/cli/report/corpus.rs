@@ -43,7 +43,8 @@ pub fn render(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> 
     };
     let declared =
         overview.summary.as_ref().map_or_else(Vec::new, |summary| summary.totals.obligations(overview.system));
-    let impossible = obligations::impossible(&declared).count() as u64;
+    let impossible = (overview.summary.as_ref())
+        .map_or(0, |summary| obligations::impossible(&declared, &summary.totals.evidence).len() as u64);
     if impossible > 0 {
         headline += &format!("; {} cannot be met", counted(impossible, "obligation"));
     }

@@ -164,7 +164,7 @@ fn tolerated_failure_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
     }
 
     let known_counts = known_failure_counts(jobs, summary);
-    lines + &known::summary_lines(&summary.known_entries, &known_counts, totals.count(Class::Pass), totals.failed())
+    lines + &known::summary_lines(&summary.known_entries, &known_counts, totals)
 }
 
 /// Returns the number of runs that hit each known failure, by fingerprint. A failure that `test` hit only in its

@@ -24,6 +24,9 @@ use crate::{
     },
 };
 
+/// The function of Rust's standard library that calls the panic hook.
+const PANIC: &str = "std::panicking::*panic_with_hook";
+
 /// Manages a run's function breakpoints: those of the steps that wait for a function, and those that count entries.
 pub struct FunctionWatcher {
     /// The steps that wait for a function. A step's index in this list is the number of its watch in the cluster.
@@ -35,6 +38,10 @@ pub struct FunctionWatcher {
     awaited_hits: Vec<u64>,
     /// For each node, whether its server has turned on a point itself since it started. One last watch notices that.
     has_own_points: Vec<bool>,
+    /// The watch for [`PANIC`], after all others, if no panic may go unnoticed.
+    panic_watch: Option<usize>,
+    /// The node that has just begun to panic.
+    panicking: Option<usize>,
 }
 
 /// A plan step that waits until a node enters a function, or returns from it.
@@ -68,9 +75,17 @@ impl FunctionWatcher {
         let has_failpoints = run.plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Failpoint);
         let awaited_hits = vec![0; if has_failpoints && steps.len() + nodes < WATCHES { nodes } else { 0 }];
 
-        let watcher = Self { steps, fault_phase_count_max: None, awaited_hits, has_own_points: vec![false; nodes] };
-        if !watcher.steps.is_empty() || !watcher.awaited_hits.is_empty() {
+        let watches = steps.len() + awaited_hits.len() + usize::from(!awaited_hits.is_empty());
+        let panic_watch = (!run.system.excuses_panics && watches < WATCHES).then_some(watches);
+
+        let has_own_points = vec![false; nodes];
+        let watcher =
+            Self { steps, fault_phase_count_max: None, awaited_hits, has_own_points, panic_watch, panicking: None };
+        if watches > 0 || panic_watch.is_some() {
             watcher.enable_breakpoints(run, None);
+        }
+        if let Some(watch) = panic_watch {
+            run.cluster.await_entry(watch, None, 1, u64::MAX);
         }
         watcher
     }
@@ -83,6 +98,7 @@ impl FunctionWatcher {
         if !self.awaited_hits.is_empty() {
             patterns.push(failpoints::CONFIGURATION.to_owned());
         }
+        patterns.extend(self.panic_watch.map(|_| PANIC.to_owned()));
         run.cluster.use_breakpoints(run.system.nodes.len(), patterns, counted_files);
     }
 
@@ -129,6 +145,10 @@ impl FunctionWatcher {
             self.has_own_points[node] = true;
             run.cluster.await_entry(self.configuration_watch(), None, 1, u64::MAX);
         }
+        if let Some(watch) = self.panic_watch.filter(|watch| watch_bits >> watch & 1 != 0) {
+            self.panicking = Some(node);
+            run.cluster.await_entry(watch, None, 1, u64::MAX);
+        }
         let hit = self.awaited_hits.get(node).filter(|_| watch_bits >> (self.steps.len() + node) & 1 != 0);
         let failpoint_hit = hit.map(|hit| (node, *hit));
         if watch_bits.trailing_zeros() as usize >= self.steps.len() {
@@ -146,6 +166,11 @@ impl FunctionWatcher {
         let function = Text::from(entry.function);
         run.record_fact(node, if is_return { Fact::Returns { function } } else { Fact::Enters { function } });
         failpoint_hit
+    }
+
+    /// Returns the node on which the latest hit was the start of a panic.
+    pub fn take_panicking(&mut self) -> Option<usize> {
+        self.panicking.take()
     }
 
     /// Waits for hit number `nth` of a node's failpoint, which has had `so_far` hits since the server started.

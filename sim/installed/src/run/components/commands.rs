@@ -53,6 +53,7 @@ pub fn once_program(system: &SystemFile, node: usize) -> Option<Program> {
     // The values in `env` may refer to the variables for which each plan picks a value (the choices). So add those
     // first, and remove them again after the expansion.
     let mut environment = [&system.choices[..], &[("PATH".to_owned(), DEFAULT_PATH.to_owned())]].concat();
+    environment.extend(config.login.literal_env.iter().cloned());
     append_expanded(&mut environment, &config.login.env);
     prepend_to_path(&mut environment, system.paths.first.as_ref());
     environment.drain(..system.choices.len());
@@ -140,6 +141,7 @@ fn build_environment<'a>(
     let mut environment: Variables =
         shared.into_iter().chain(addresses).chain(specific).map(|(name, value)| (name.to_owned(), value)).collect();
     append_expanded(&mut environment, &system.choices);
+    environment.extend(login.literal_env.iter().cloned());
     append_expanded(&mut environment, &login.env);
     prepend_to_path(&mut environment, system.paths.first.as_ref());
     environment

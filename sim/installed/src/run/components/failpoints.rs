@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use harness::run::FAILPOINTS_VARIABLE;
 use machine::{Program, cluster::HostId};
 
 use crate::{
@@ -19,16 +20,14 @@ use crate::{
     },
 };
 
-/// The function that fail-rs calls for a point that has an action, and for no other.
-pub const EVALUATION: &str = "fail::FailPoint::eval";
+/// The function that fail-rs and our crate `failpoints` call for a point that has an action, and for no other.
+pub const EVALUATION: &str = "fail*::FailPoint::eval";
 
 /// The functions with which a program turns on a point itself.
 pub const CONFIGURATION: &str = "fail::cfg*";
 
 /// The start of the panic message of a point that has no closure to return from.
 pub const UNSUPPORTED_RETURN: &str = "Return is not supported for the fail point";
-
-const VARIABLE: &str = "FAILPOINTS";
 
 /// Returns the point and the action of the step at `position`, if it is a `failpoint` step.
 pub fn of_step(run: &RunState<'_>, position: usize) -> Option<Failpoint> {
@@ -43,20 +42,20 @@ pub fn current(run: &RunState<'_>, host: usize) -> Option<Failpoint> {
 
 /// Turns the point on in a server's environment, after those that the system file sets there.
 pub fn turn_on(program: &mut Program, Failpoint { name, action }: &Failpoint) {
-    let earlier = program.variables().get(VARIABLE).map(|points| format!("{points};")).unwrap_or_default();
-    program.environment.push((VARIABLE.to_owned(), format!("{earlier}{name}={action}")));
+    let earlier = program.variables().get(FAILPOINTS_VARIABLE).map(|points| format!("{points};")).unwrap_or_default();
+    program.environment.push((FAILPOINTS_VARIABLE.to_owned(), format!("{earlier}{name}={action}")));
 }
 
 /// Whether the system file, a script or an image has changed the variable, so that a hit may belong to another point.
 pub fn has_other_points(run: &mut RunState<'_>, node: usize, Failpoint { name, action }: &Failpoint) -> bool {
     let own = format!("{name}={action}");
-    let values = run.cluster.variable_values(node as HostId, VARIABLE);
+    let values = run.cluster.variable_values(node as HostId, FAILPOINTS_VARIABLE);
     values.iter().flat_map(|(_, value)| value.split(';')).any(|point| !point.trim().is_empty() && point != own)
 }
 
 /// Returns the PIDs of a node's processes that have the point. Each of them counts its own hits.
 pub fn holders(run: &mut RunState<'_>, node: usize) -> BTreeSet<u32> {
-    run.cluster.variable_values(node as HostId, VARIABLE).into_iter().map(|(pid, _)| pid).collect()
+    run.cluster.variable_values(node as HostId, FAILPOINTS_VARIABLE).into_iter().map(|(pid, _)| pid).collect()
 }
 
 /// Whether `text` has the message with which fail-rs panics at the server's current point, unless the action has one.
@@ -109,9 +108,11 @@ pub fn check_return_is_supported(run: &RunState<'_>, host: usize, line: &str) ->
     }
 }
 
-/// Records that a node's server has reached its current point.
+/// Records that a node's server has reached its current point. Tables that list the same name share the point.
 pub fn record_first_hit(run: &mut RunState<'_>, node: usize, point: &Failpoint) {
-    run.obligations.meet(ObligationKind::Failpoint.qualified(&point.name, &run.system.nodes[node].kind));
+    for table in &run.system.nodes {
+        run.obligations.meet(ObligationKind::Failpoint.qualified(&point.name, &table.kind));
+    }
     run.record_fact(node, Fact::FailpointReached { name: point.name.as_str().into() });
 }
 

@@ -103,7 +103,7 @@ impl Logs {
         *self.bytes.entry(host).or_default() += line.len() + 1;
         let pending_bytes = 0;
         self.check_space(run, host, pending_bytes)?;
-        if line.trim().is_empty() {
+        if line.trim().is_empty() || run.obligations.note_if_hidden_fact(line, &run.mask) {
             return Ok(());
         }
 
@@ -282,6 +282,11 @@ impl Logs {
     /// Whether the node has logged a line at or after `since_ns`, during the current start of its server.
     pub fn has_printed_since(&self, node: usize, since_ns: u64) -> bool {
         self.tails.get(&node).and_then(LogTail::last_line_ns).is_some_and(|at_ns| at_ns >= since_ns)
+    }
+
+    /// Whether the node's latest log lines include an error from `since_ns` or later.
+    pub fn has_logged_error_since(&self, node: usize, since_ns: u64) -> bool {
+        self.tails.get(&node).is_some_and(|tail| tail.has_error_since(since_ns))
     }
 
     /// Whether the node's latest log lines contain the message of a Go or Rust panic.

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     facts::{Fact, frozen::FrozenText as _},
+    log_tail::names_network_error,
     run::state::{CommandError, NoEffect, RunState, Stop},
     spec::{operator::Command, steps::ARGUMENTS, terms::ExcuseTerm},
 };
@@ -223,7 +224,8 @@ impl Operator {
             };
             let AdminInvocation { admin, node, blocked_step, .. } = command.invocation;
             let name = Text::from(&run.system.operator.admins[admin].name[..]);
-            let reports_violation = programs.exit_code(command.program) == Some(VIOLATION_EXIT_CODE);
+            let is_violation = |error| has_found_violation(run, programs, admin, command.program, error);
+            let reports_violation = result.as_ref().is_err_and(is_violation);
             let excused_by = if reports_violation { Loss::Writes } else { Loss::Machine };
             match result {
                 Ok(_) => {
@@ -286,6 +288,25 @@ impl Operator {
 
         programs.spawn(run, host, Owner::Harness, &program).map(Ok)
     }
+}
+
+/// Whether a failed command of the table `admin` has found a violation. It says so with its exit code, or by a crash
+/// that no retry would follow. Many tools panic if their server is unreachable, which only a strict file counts.
+pub fn has_found_violation(
+    run: &RunState<'_>,
+    programs: &Programs,
+    admin: usize,
+    program: ProgramId,
+    error: &CommandError,
+) -> bool {
+    /// The statuses of a Rust panic, and those by which a shell reports SIGABRT and SIGSEGV.
+    const CRASH_CODES: [i32; 3] = [101, 128 + libc::SIGABRT, 128 + libc::SIGSEGV];
+
+    let has_crashed = programs.exit_code(program).is_some_and(|code| CRASH_CODES.contains(&code))
+        || programs.exit_signal(program).is_some_and(|signal| CRASH_CODES.contains(&(128 + signal)));
+    let is_final = run.system.operator.admins[admin].may_refuse && !names_network_error(&error.to_string());
+    programs.exit_code(program) == Some(VIOLATION_EXIT_CODE)
+        || (has_crashed && (is_final || !run.system.excuses_panics))
 }
 
 /// Records that a command of the `[admin.NAME]` task at index `admin` reported a violation through its exit code, and

@@ -251,6 +251,11 @@ impl Programs {
         self.started[&id].exit_status?.code()
     }
 
+    /// Returns the signal that killed a program, if any.
+    pub fn exit_signal(&self, id: ProgramId) -> Option<i32> {
+        std::os::unix::process::ExitStatusExt::signal(&self.started[&id].exit_status?)
+    }
+
     /// Returns the result of a background command, as `take_result` does, if it has exited or `deadline_ns` has come.
     /// Returns `None` while it may keep running.
     pub fn poll_result(

@@ -119,6 +119,8 @@ struct Server {
     is_starting: bool,
     /// Set while the server has been asked to stop. It is how long the server then stays down.
     downtime_after_stop: Option<Nanos>,
+    /// The time of the latest request to stop.
+    stop_requested_ns: u64,
     /// Whether the latest clean stop also signalled a local admin command, which may need time to clean up.
     has_signalled_commands: bool,
     /// Whether the program was a one-off job, such as a migration, that exited successfully and left the system.
@@ -141,6 +143,8 @@ struct Server {
     tolerated_panic_start: Option<u32>,
     /// The node's start count when a panic of one of its threads was last withheld.
     withheld_panic_start: Option<u32>,
+    /// The time at which a thread began to panic, until its hook had time to print that.
+    panic_began_ns: Option<u64>,
     /// The fingerprint site of the last uncaught exception in a thread, if one of its causes may still excuse it.
     excusable_exception: Option<String>,
     /// The exits that the node's `restart` key allowed.
@@ -357,6 +361,7 @@ impl Servers {
         }
         self.note_ports(run, node);
         self.by_node[node].downtime_after_stop = Some(downtime);
+        self.by_node[node].stop_requested_ns = run.now_ns();
 
         // With `stop-grace`, only the first process gets the signal, as in a container. Without that key, or if the
         // server is a daemon whose first process is gone, all processes on the node get it.

@@ -7,12 +7,22 @@ use harness::{evidence::Row, system::Setup as _};
 use machine::cluster::HostId;
 
 use crate::{
-    check::evidence::ObligationStatus::{Against, Lacking, Met},
+    check::evidence::{
+        KEY_WORKLOAD,
+        ObligationStatus::{Against, Lacking, Met},
+    },
     run::{
         state::Phase,
         world::{World, damage},
     },
-    spec::{faults, obligations::ObligationKind, steps, terms::UnmetReason},
+    spec::{
+        faults,
+        obligations::ObligationKind,
+        operator::{ProcedureAction, ProcedureStep},
+        steps,
+        terms::UnmetReason,
+        workloads,
+    },
 };
 
 pub use super::releases::Releases;
@@ -28,11 +38,20 @@ pub fn rows(world: &mut World<'_>, releases: &Releases, is_complete: bool) -> Ve
     }
 
     let mut rows: Vec<_> = world.workloads().flat_map(|workload| workload.evidence(world, is_complete)).collect();
+    let (system, scenario) = (world.system(), world.plan().scenario.as_str());
+    rows.extend(system.exempt.iter().map(|name| (Row::Exempt(name.clone()), 1)));
+    rows.extend(system.default_work.map(|work| (Row::DefaultWork(work), 1)));
+    if system.named_scenario(scenario).is_some() {
+        rows.push((Row::Written, 1));
+    }
     if has_reached_faults {
         rows.extend(world.obligations().rows());
-        let (system, scenario) = (world.system(), world.plan().scenario.as_str());
+        rows.extend(world.obligations().property_rows());
+        if workloads::selected_table(world.plan()).is_none() && world.statuses().any(|status| status.has_history) {
+            rows.push((Row::Property(KEY_WORKLOAD.to_owned(), true), 1));
+        }
         let has_subject = system.scenarios().iter().any(|name| name == scenario);
-        rows.extend(world.obligations().required_rows(system, has_subject.then_some(scenario), is_complete));
+        rows.extend(world.obligations().required_rows(system, has_subject.then_some(scenario)));
     }
     // A violation may explain what raised a question, even if it is known.
     if is_complete && !world.recorder().has_violation() {
@@ -55,6 +74,12 @@ fn record_from_final_state(world: &mut World<'_>, releases: &Releases, is_comple
             world.obligations().meet(ObligationKind::Admin.named(&table.name));
         }
     }
+    record_commands_in_procedures(world);
+    for (name, role) in &system.operator.roles {
+        if role.fact().is_some_and(|fact| world.run().last_reporter(fact).is_some()) {
+            world.obligations().meet(ObligationKind::Role.named(name));
+        }
+    }
     for (node, pattern) in world.logs().matched_patterns().clone() {
         world.obligations().meet(ObligationKind::Logs.qualified(&pattern, &system.nodes[node].kind));
     }
@@ -65,6 +90,25 @@ fn record_from_final_state(world: &mut World<'_>, releases: &Releases, is_comple
     world.record_missed_failpoints();
     if is_complete {
         record_damage_patterns(world);
+    }
+}
+
+/// Counts a table with a single command as tested if a step of a procedure has run the same command.
+fn record_commands_in_procedures(world: &mut World<'_>) {
+    let admins = &world.system().operator.admins;
+    let text = |step: &ProcedureStep| match &step.action {
+        ProcedureAction::Run(command) => Some(command.text.clone()),
+        _ => None,
+    };
+    let mut succeeded = Vec::new();
+    for (index, table) in admins.iter().enumerate() {
+        let steps = (1..).zip(&table.steps).filter(|(number, _)| world.operator().has_succeeded(index, *number, None));
+        succeeded.extend(steps.filter_map(|(_, step)| text(step)));
+    }
+    for table in admins.iter().filter(|table| table.is_command) {
+        if text(&table.steps[0]).is_some_and(|text| succeeded.contains(&text)) {
+            world.obligations().meet(ObligationKind::Admin.named(&table.name));
+        }
     }
 }
 

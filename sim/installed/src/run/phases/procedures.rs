@@ -27,8 +27,7 @@ use crate::{
     run::{
         components::{
             disks::PreparedDisks,
-            invariants::VIOLATION_EXIT_CODE,
-            operator::{AdminInvocation, Loss},
+            operator::{AdminInvocation, Loss, has_found_violation},
             servers::require_data_node,
         },
         state::{CommandError, Phase, RoleError, Stop},
@@ -395,7 +394,7 @@ fn run_command_once(
         Err(error) => return Ok(Err(error)),
     };
     if let Err(error) = world.wait_for_command(program, procedure.table.timeout)? {
-        if world.programs().exit_code(program) == Some(VIOLATION_EXIT_CODE) {
+        if has_found_violation(world.run(), world.programs(), procedure.table_index, program, &error) {
             return world.fail_admin_check(procedure.table_index, node, &error);
         }
         return Ok(Err(error));

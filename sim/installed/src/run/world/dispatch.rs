@@ -7,6 +7,7 @@ use std::process::ExitStatus;
 
 use harness::{
     event::{NodeId, SimulatorEvent, Text},
+    plan::Nanos,
     recorder::Stamp,
 };
 use machine::{
@@ -38,6 +39,9 @@ const STDOUT: usize = 0;
 
 /// The index by which `Programs` identifies a program's standard error.
 const STDERR: usize = 1;
+
+/// The time that a panic hook gets to print the panic.
+const PANIC_HOOK_TIME: Nanos = Nanos::millis(100);
 
 /// Tells the cluster which kinds of system calls to report immediately: those that a plan step is waiting for. A
 /// recording run, which looks for points at which to inject faults, also receives all output, and all file operations
@@ -82,6 +86,9 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     if let Some((node, number)) = world.function_entries.record_hit(&mut world.run) {
         super::failpoints::on_hit(world, node, number);
     }
+    if let Some(node) = world.function_entries.take_panicking() {
+        world.servers.note_panic(&mut world.run, node);
+    }
     let includes_partial_lines = false;
     world.logs.poll_files(&mut world.run, includes_partial_lines)?;
 
@@ -89,6 +96,7 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     let (servers, mut context) = world.servers_with_context();
     servers.poll_crash_reports(&mut context);
     servers.poll_thread_failures(&mut context);
+    servers.poll_unprinted_panics(&mut context, PANIC_HOOK_TIME);
     servers.poll_background_processes(&mut context)?;
     world.faults.end_stale_holds(&mut world.run, |node| world.servers.is_running(node));
     for node in world.run.machines.nodes() {

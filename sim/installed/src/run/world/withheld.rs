@@ -3,6 +3,7 @@
 use harness::{
     Body,
     event::NodeId,
+    plan::Nanos,
     recorder::withheld::{WithheldFailure, WithoutViolation},
     system::may_accept,
 };
@@ -48,6 +49,7 @@ impl World<'_> {
         }
         let (servers, mut context) = self.servers_with_context();
         servers.poll_thread_failures(&mut context);
+        servers.poll_unprinted_panics(&mut context, Nanos::ZERO);
         servers.withheld_failures(context.run)
     }
 

@@ -175,7 +175,7 @@ pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
         Some(ExcuseTerm::RestartPolicy | ExcuseTerm::DiskError | ExcuseTerm::Joining | ExcuseTerm::KilledProcess) => {
             is_server_failure && (checker == COMES_BACK || is_failure_on_machine_kind(excuse.name(0), failure))
         }
-        Some(ExcuseTerm::Watchdog) => is_server_failure,
+        Some(ExcuseTerm::Watchdog | ExcuseTerm::ReturnedFailpoint) => is_server_failure,
         Some(ExcuseTerm::FailedCall | ExcuseTerm::InjectedPanic) => is_server_failure || checker == NO_ALARMS,
         Some(ExcuseTerm::Loss) => !has_tag(checker, CheckerTag::UnaffectedByAllowedLoss),
         Some(ExcuseTerm::EmptyDisk) => checker == INVARIANTS,

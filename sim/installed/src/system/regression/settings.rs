@@ -65,7 +65,7 @@ impl ChangeContext<'_> {
             ["node" | "images" | "path", ..] | ["client", "setup" | "image" | "user"] => true,
             // These only decide which plans new seeds generate, or how much a run may write.
             ["run", "faults" | "without" | "disk-space" | "log-space"] => true,
-            ["run", "with-faults" | "without-faults" | "crates"] | ["scenario", ..] => true,
+            ["run", "with-faults" | "without-faults" | "crates" | "exempt" | "work"] | ["scenario", ..] => true,
             // The property that failed must have a result again, and the steps must take effect.
             ["monitor", "invariants" | "eventually" | "sometimes"] | ["run", "facts"] => true,
             ["monitor", ..] if is_added => true,

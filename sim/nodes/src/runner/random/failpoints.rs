@@ -17,6 +17,10 @@ impl Failpoints {
         Self { sites, only_waiting }
     }
 
+    pub(super) fn sites(&self) -> &[&'static Site] {
+        &self.sites
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.sites.is_empty()
     }

@@ -8,7 +8,7 @@ use harness::{
     plan::{Nanos, Node, Step, When},
 };
 
-use super::{Menu, one_of, rounded, time, traps};
+use super::{Declaration, Menu, one_of, rounded, time, traps};
 use crate::runner::Action;
 
 /// One in this many plans has each change that the system survives.
@@ -30,8 +30,17 @@ pub(super) fn add(steps: &mut Vec<Step<Action>>, menu: &Menu, lasting: Nanos, mu
     let Changes { losing_groups, has_wipes, damaged_files, spares } = &menu.changes;
     let any_time = |stream: &mut Stream| When::At(Nanos(rounded(stream.range(0..=lasting.0))));
     let (when, node) = (any_time(&mut stream), Node::new(menu.draw_victim(&mut stream)));
-    match stream.below(PLANS) {
-        0 if menu.has("lose") => {
+    let drawn = match stream.below(PLANS) {
+        0 if menu.has("lose") => Some(Declaration::LostMinority),
+        1 if *has_wipes && menu.has("wipe") => Some(Declaration::Wipe),
+        2 if !spares.is_empty() && menu.has("admin") => Some(Declaration::Spare(one_of(&mut stream, spares))),
+        3 if !damaged_files.is_empty() && menu.has("damage-file") => {
+            Some(Declaration::Damage(one_of(&mut stream, damaged_files)))
+        }
+        _ => None,
+    };
+    match menu.declaration.clone().or(drawn) {
+        Some(Declaration::LostMinority) => {
             for group in losing_groups.iter().filter(|group| group.len() > 2) {
                 let mut nodes = group.clone();
                 stream.shuffle(&mut nodes);
@@ -41,13 +50,12 @@ pub(super) fn add(steps: &mut Vec<Step<Action>>, menu: &Menu, lasting: Nanos, mu
             }
             return;
         }
-        1 if *has_wipes && menu.has("wipe") => steps.push(Step { when, action: Action::Wipe { node } }),
-        2 if !spares.is_empty() && menu.has("admin") => {
-            let node = Node::new(one_of(&mut stream, spares));
-            steps.push(Step { when, action: Action::Restart { node, release: None } });
+        Some(Declaration::Wipe) => steps.push(Step { when, action: Action::Wipe { node } }),
+        Some(Declaration::Spare(spare)) => {
+            steps.push(Step { when, action: Action::Restart { node: Node::new(spare), release: None } });
         }
-        3 if !damaged_files.is_empty() && menu.has("damage-file") => {
-            let path = one_of(&mut stream, damaged_files).to_owned();
+        Some(Declaration::Damage(pattern)) => {
+            let path = pattern.to_owned();
             let lasting = Some(menu.paced(time(&mut stream, Nanos::millis(500), Nanos::secs(5))));
             steps.push(Step { when, action: Action::DamageFile { node, path, lasting } });
             // Most files are read only at a start.

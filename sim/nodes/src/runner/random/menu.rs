@@ -8,7 +8,7 @@ use harness::{
     system::Setup as _,
 };
 
-use super::{Changes, Failpoints, Target, declared_targets, faults, one_of, targets};
+use super::{Changes, Declaration, Failpoints, Target, declared_targets, faults, one_of, targets};
 use crate::runner::{Action, Operation, Times};
 
 /// The `argument` of an admin operation is below this.
@@ -46,6 +46,8 @@ pub(crate) struct Menu {
     pub(crate) has_rollbacks: bool,
     pub(crate) has_disk_errors: bool,
     pub(crate) changes: Changes,
+    /// What this plan must test.
+    pub(crate) declaration: Option<Declaration>,
     /// The operation that recovers from a lost majority, and the groups that can lose theirs.
     pub(crate) recovery: Option<(&'static str, Vec<Vec<String>>)>,
 }
@@ -74,6 +76,7 @@ impl Menu {
             has_rollbacks: false,
             has_disk_errors: false,
             changes: Changes::default(),
+            declaration: None,
             recovery: None,
         }
     }

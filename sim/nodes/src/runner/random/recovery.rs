@@ -51,8 +51,8 @@ impl Opening {
     /// Draws the opening of some plans, and removes its lost nodes from `menu`. The other plans get an empty one.
     pub(super) fn draw(menu: &mut Menu, root: Seed) -> Self {
         let stream = &mut root.stream();
-        let Some((operation, groups)) = menu.recovery.as_ref().filter(|_| menu.has("lose") && stream.ratio(1, 6))
-        else {
+        let is_drawn = |_: &_| menu.has("lose") && (stream.ratio(1, 6) || menu.declaration.is_some());
+        let Some((operation, groups)) = menu.recovery.as_ref().filter(is_drawn) else {
             return Self::default();
         };
         let (operation, mut lost) = (Operation::new(*operation), one_of(stream, groups));
@@ -91,7 +91,7 @@ impl Opening {
         history
     }
 
-    fn then(&mut self, wait: Nanos, action: Action) {
+    pub(super) fn then(&mut self, wait: Nanos, action: Action) {
         let when = if self.is_empty() { When::At(wait) } else { When::After { step: self.steps.len() as u64, wait } };
         self.steps.push(Step { when, action });
         self.lasting.0 += wait.0;

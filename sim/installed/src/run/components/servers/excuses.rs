@@ -90,6 +90,10 @@ impl Servers {
             return Some(ExcuseReason::DiskError);
         }
 
+        if manner == ExitManner::Clean && reason.contains(harness::run::AFTER_FAILPOINT) {
+            return Some(ExcuseReason::ReturnedFailpoint);
+        }
+
         let ExitContext { run, logs, .. } = context;
         let follows_panic = logs.injected_panic_ns(node).is_some()
             && (is_follow_up(reason) || failpoints::is_panic_message(run, node, reason));

@@ -34,7 +34,11 @@ use crate::{
         },
         state::{Phase, RunState, Stop, Task, fail},
     },
-    spec::{container::StartCondition, settings::Restart, terms::CoverageGap},
+    spec::{
+        container::StartCondition,
+        settings::Restart,
+        terms::{CoverageGap, Notice},
+    },
 };
 
 /// How long a server stays down after an exit that the checkers tolerate, before the run starts it again.
@@ -81,6 +85,7 @@ impl Servers {
             return Ok(());
         }
         context.run.record_fact(node, Fact::NotStopped {});
+        context.run.record_notice(Notice::NotStopped, node, "");
         self.handle_requested_stop(context, node, Exit::Killed)
     }
 
@@ -187,8 +192,8 @@ impl Servers {
         Ok(())
     }
 
-    /// Completes the stop of a server that was asked to stop, and schedules its restart. A panic during the shutdown is
-    /// reported. A non-zero exit status alone is not reported, because many programs use it to report the stop signal.
+    /// Completes the stop of a server that was asked to stop, and schedules its restart. A panic or an error during the
+    /// shutdown is reported.
     fn handle_requested_stop(
         &mut self,
         context: &mut ExitContext<'_, '_>,
@@ -209,12 +214,32 @@ impl Servers {
                 .with_status(known_status.map(ProcessStatus::from).unwrap_or_default())
                 .with_report(report.as_ref());
             self.report(context.run, node, termination);
+        } else if self.has_failed_to_stop(context, node, status) {
+            let reason = context.logs.exit_reason(context.run, node, LogTail::exit_reason)?;
+            self.excuse_injected_error(context, node, ExitManner::Clean, reason.as_deref().unwrap_or_default());
+            let headline = "it fails while it stops";
+            let termination =
+                Termination::new(context.run, node, headline, frozen::ERROR_DURING_STOP, reason.as_deref());
+            self.report(context.run, node, termination.with_status(status));
         }
 
         let planned_downtime = self.kill(context.run, node, cause).unwrap_or(Nanos::ZERO);
         let downtime = if context.run.phase() == Phase::Healed { Nanos::ZERO } else { planned_downtime };
         context.run.schedule(downtime, Task::StartServer(node));
         Ok(())
+    }
+
+    /// Whether a server that was asked to stop has exited with an error. Many programs use their status only to report
+    /// the signal, or complain about peers that are gone. So unless the file is strict, the log must have another error.
+    fn has_failed_to_stop(&self, context: &ExitContext<'_, '_>, node: usize, status: ExitStatus) -> bool {
+        /// A shell adds this to the number of the signal that killed its command.
+        const SIGNAL_STATUS_BASE: i32 = 128;
+
+        let is_own_error = |line: String| log_tail::reports_error(&line) && !log_tail::names_network_error(&line);
+        let has_logged_error = context.logs.has_logged_error_since(node, self.by_node[node].stop_requested_ns)
+            && context.logs.last_error_line(node).is_some_and(is_own_error);
+        status.code().is_some_and(|code| (1..SIGNAL_STATUS_BASE).contains(&code))
+            && (has_logged_error || !context.run.system.excuses_panics)
     }
 
     /// Handles the exit of a server that no step asked to stop. If something excuses the exit, such as an injected

@@ -2,7 +2,7 @@
 //!
 //! Either fails the run at its end, unless it would be excused as an exit. Neither adds an event before the end.
 
-use harness::system::always_accepts;
+use harness::{plan::Nanos, system::always_accepts};
 
 use super::{ExitContext, Servers, crashes::Termination, excuses::ExitManner, withheld::Sign};
 use crate::{
@@ -39,6 +39,9 @@ impl Servers {
     /// Handles the failures of threads that the servers have logged since the last call.
     pub fn poll_thread_failures(&mut self, context: &mut ExitContext<'_, '_>) {
         for (node, at_ns, failure) in context.logs.take_thread_failures() {
+            if matches!(failure, ThreadFailure::Panic { .. }) {
+                self.by_node[node].panic_began_ns = None;
+            }
             match failure {
                 ThreadFailure::Mention(line) => context.run.record_notice(Notice::ThreadException, node, &line),
                 ThreadFailure::Exception(error) => self.handle_exception(context, node, at_ns, &error),
@@ -65,6 +68,24 @@ impl Servers {
                 ThreadFailure::Panic { location, message } => {
                     self.withhold_panic(context.run, node, at_ns, &location, &message);
                 }
+            }
+        }
+    }
+
+    /// Notes that a thread of a server has begun to panic.
+    pub fn note_panic(&mut self, run: &mut RunState<'_>, node: usize) {
+        self.by_node[node].panic_began_ns.get_or_insert(run.now_ns());
+    }
+
+    /// Handles the panics that the log still lacks after `hook_time`, because the program has its own panic hook.
+    pub fn poll_unprinted_panics(&mut self, context: &mut ExitContext<'_, '_>, hook_time: Nanos) {
+        let ExitContext { run, logs, .. } = context;
+        for node in 0..self.by_node.len() {
+            let is_due = |at_ns: &mut u64| *at_ns + hook_time.0 <= run.now_ns() || logs.has_panic(node);
+            let Some(at_ns) = self.by_node[node].panic_began_ns.take_if(is_due) else { continue };
+            if !logs.has_panic(node) && !run.recorder.has_violation() {
+                let line = logs.last_error_line(node).filter(|_| logs.has_printed_since(node, at_ns));
+                self.withhold_panic(run, node, at_ns, frozen::OWN_PANIC_HOOK, &line.unwrap_or_default());
             }
         }
     }

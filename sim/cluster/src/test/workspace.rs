@@ -1,0 +1,126 @@
+//! What cargo knows about the workspace of a test: its crates, and the sources of its binaries.
+
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    process::Command,
+    time::SystemTime,
+};
+
+use runs::sources::{self, Rule};
+use serde_json::Value;
+
+/// Cargo puts the outputs of a unit into `build/PACKAGE/HASH/out`.
+const BUILD_DIRECTORY: &str = "build";
+const OUTPUT_DIRECTORY: &str = "out";
+
+/// The workspace of the cargo that runs this test.
+#[derive(Debug)]
+pub struct Workspace {
+    /// The target directory, or `target` without a cargo.
+    pub target: PathBuf,
+    /// The names of its libraries and programs.
+    pub crates: Vec<String>,
+    metadata: Value,
+}
+
+impl Workspace {
+    /// Asks cargo.
+    pub fn read() -> Self {
+        let ask = |cargo| {
+            let output = Command::new(cargo).args(["metadata", "--no-deps", "--format-version=1"]).output().ok()?;
+            serde_json::from_slice::<Value>(&output.stdout).ok()
+        };
+        let metadata = std::env::var_os("CARGO").and_then(ask).unwrap_or_default();
+        let is_product = |target: &&Value| ["lib", "rlib", "bin"].map(Value::from).contains(&target["kind"][0]);
+        let targets = items(&metadata["packages"]).flat_map(|package| items(&package["targets"]));
+        let mut crates: Vec<String> =
+            targets.filter(is_product).filter_map(|target| Some(target["name"].as_str()?.replace('-', "_"))).collect();
+        crates.sort();
+        crates.dedup();
+        Self { target: metadata["target_directory"].as_str().unwrap_or("target").into(), crates, metadata }
+    }
+
+    /// Lists the sources of the running test beside `link`, so that later commands can refuse an outdated build.
+    pub fn list_test_sources(&self, link: &Path) -> io::Result<()> {
+        let (Some(root), Ok(package)) = (self.root(), std::env::var("CARGO_PKG_NAME")) else { return Ok(()) };
+        let binary = std::env::current_exe()?;
+        let packages = self.local_packages(&package, true);
+        let members = items(&self.metadata["packages"]).filter(|member| packages.contains(text(&member["name"])));
+        let mut manifests = vec![root.join("Cargo.toml"), root.join("Cargo.lock")];
+        manifests.extend(members.map(|member| PathBuf::from(text(&member["manifest_path"]))));
+
+        // Cargo has just seen them, and not every change of theirs rebuilds the test.
+        let checked = manifests.iter().chain([&binary]).filter_map(|path| sources::modified(path)).max();
+        let build = binary.ancestors().find(|path| path.ends_with(BUILD_DIRECTORY)).unwrap_or(root);
+        let all = [self.sources(&binary, build, &packages), manifests].concat();
+        sources::write_list(link, &all, checked.unwrap_or(SystemTime::UNIX_EPOCH))
+    }
+
+    /// Lists the sources of a program beside `link`, which points to it. One from elsewhere may have none.
+    pub fn list_program_sources(&self, link: &Path) -> io::Result<()> {
+        let program = link.canonicalize()?;
+        let of_cargo = sources::read_rules(&program.with_extension("d")).into_iter().take(1);
+        let mut all: Vec<PathBuf> = of_cargo.flat_map(|rule| rule.sources).filter(|path| path.is_absolute()).collect();
+
+        // Cargo writes that file only for the programs that its command line selects.
+        let is_program = |target: &Value| target["kind"][0] == "bin" && program.ends_with(text(&target["name"]));
+        if let Some(package) = items(&self.metadata["packages"]).find(|it| items(&it["targets"]).any(is_program)) {
+            let packages = self.local_packages(text(&package["name"]), false);
+            all.extend(self.sources(&program, &program.with_file_name(BUILD_DIRECTORY), &packages));
+        }
+        sources::write_list(link, &all, SystemTime::UNIX_EPOCH)
+    }
+
+    fn root(&self) -> Option<&Path> {
+        self.metadata["workspace_root"].as_str().map(Path::new)
+    }
+
+    /// Returns a package and those that it depends on by a path. A test also has optional and development ones.
+    fn local_packages<'a>(&'a self, package: &'a str, is_for_test: bool) -> BTreeSet<&'a str> {
+        let (mut found, mut pending) = (BTreeSet::from([package]), vec![package]);
+        while let Some(name) = pending.pop() {
+            let is_linked = |dependency: &&Value| match dependency["kind"].as_str() {
+                None => is_for_test || dependency["optional"] == false,
+                Some(kind) => is_for_test && name == package && kind == "dev",
+            };
+            let members = items(&self.metadata["packages"]).filter(|member| member["name"] == name);
+            let dependencies = members.flat_map(|member| items(&member["dependencies"])).filter(is_linked);
+            let names = dependencies.filter(|it| it["path"].is_string()).map(|it| text(&it["name"]));
+            pending.extend(names.filter(|name| found.insert(name)));
+        }
+        found
+    }
+
+    /// Returns the files from which rustc has built `binary`, and the libraries of `packages`.
+    fn sources(&self, binary: &Path, build: &Path, packages: &BTreeSet<&str>) -> Vec<PathBuf> {
+        let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+        let is_linked = |rule: &Rule| {
+            rule.output.extension().is_some_and(|it| it == "rlib" || it == "so")
+                || identity(&rule.output) == identity(binary)
+        };
+        let units = packages.iter().flat_map(|package| entries(&build.join(package)));
+        let files = units.flat_map(|unit| entries(&unit.join(OUTPUT_DIRECTORY)));
+        let rules = files
+            .filter(|file| file.extension().is_some_and(|it| it == "d"))
+            .flat_map(|file| sources::read_rules(&file));
+        let all = rules.filter(is_linked).flat_map(|rule| rule.sources);
+        let absolute: BTreeSet<PathBuf> = all.filter_map(|source| Some(self.root()?.join(source))).collect();
+        // Generated files change with each build, also with one of another configuration.
+        absolute.into_iter().filter(|source| !source.starts_with(build)).collect()
+    }
+}
+
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
