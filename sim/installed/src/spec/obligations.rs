@@ -84,10 +84,9 @@ impl Obligation {
             ObligationKind::Admin => operator.admins.iter().any(|table| table.name == self.name && is_drawn(table)),
             // Any table may be the one that starts it.
             ObligationKind::Spare => operator.admins.is_empty() || (is_general && operator.admins.iter().all(is_drawn)),
-            ObligationKind::Upgrade => {
+            ObligationKind::Upgrade | ObligationKind::Rollback => {
                 is_expected(StepKind::Upgrade) && subject.is_none_or(|subject| subject == UPGRADE_SCENARIO)
             }
-            ObligationKind::Rollback => is_expected(StepKind::Upgrade) && is_general,
             ObligationKind::Failpoint => {
                 is_general
                     && is_expected(StepKind::Failpoint)
