@@ -119,3 +119,33 @@ impl<'de> Deserialize<'de> for AnyFact {
         (hidden_type().read)(serde_json::Value::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use cluster::Entry;
+
+    use super::*;
+
+    env::facts! {
+        /// Any fact.
+        Stored "stored" { key },
+    }
+
+    /// Only erases the type of the facts.
+    struct Erasing;
+
+    impl cluster::Simulator for Erasing {
+        fn start<F: Facts>(definition: Definition<F>, _: Entry<'_>) -> std::process::ExitCode {
+            erase(definition);
+            std::process::ExitCode::SUCCESS
+        }
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test runner gives each test a thread")]
+    fn a_test_keeps_its_facts_beside_another() {
+        cluster::Cluster::<Fact, Erasing>::new().test();
+        std::thread::spawn(|| cluster::Cluster::<(), Erasing>::new().test()).join().unwrap();
+        assert_eq!(AnyFact::kinds().len(), 1);
+    }
+}

@@ -95,3 +95,31 @@ fn require_newer(
 pub fn modified(path: &Path) -> Option<SystemTime> {
     path.metadata().ok().filter(fs::Metadata::is_file)?.modified().ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_binary_is_stale_once_a_source_is_newer_than_it_and_than_the_last_check() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let touch = |name: &str, seconds| {
+            let path = directory.path().join(name);
+            fs::File::create(&path).unwrap().set_modified(at(seconds)).unwrap();
+            path
+        };
+        let binary = touch("server", 20);
+        for (changed, checked, is_current) in [(10, 0, true), (30, 0, false), (30, 30, true), (40, 30, false)] {
+            let source = touch("my main.rs", changed);
+            write_list(&binary, std::slice::from_ref(&source), at(checked)).unwrap();
+            assert_eq!(require_all_listed_current(directory.path()).is_ok(), is_current, "{changed}, {checked}");
+
+            let escaped = source.display().to_string().replace(' ', "\\ ");
+            fs::write(binary.with_extension("d"), format!("{}: {escaped}\n", binary.display())).unwrap();
+            assert_eq!(require_current(&binary).is_ok(), changed < 20);
+        }
+    }
+}

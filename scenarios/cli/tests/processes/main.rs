@@ -3,6 +3,10 @@
 #![cfg(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu"))]
 #![expect(clippy::disallowed_methods, reason = "these nodes are ordinary programs")]
 
+mod deaths;
+mod declarations;
+mod facts;
+mod kept;
 mod server;
 
 use std::{process::Command, time::Duration};
@@ -349,8 +353,11 @@ fn a_scenario_for_madsim_cannot_pass_here() {
     );
 }
 
+/// A shell or a system file would change this value.
+const SECRET: &str = "it's $o ${PATH} $PATH \\ \"";
+
 fn test_with_a_variable() {
-    let bug = std::env::var("HAS_BUG").is_ok_and(|value| value == "it's $o").then_some(Bug::CountInStatic);
+    let bug = std::env::var("HAS_BUG").is_ok_and(|value| value == SECRET).then_some(Bug::CountInStatic);
     server(bug)
         .invariant("counts-up", || 0, counts_up)
         .pass_variables(["HAS_BUG"])
@@ -378,13 +385,19 @@ fn the_test_passes_variables_on_and_never_skips() {
     let (passed, text) = run_test_with("OTHER", "");
     assert!(passed && text.contains("never_skips, on real processes"), "{text}");
 
-    let (passed, text) = run_test_with("HAS_BUG", "it's $o");
+    let (passed, text) = run_test_with("HAS_BUG", SECRET);
     assert!(!passed && text.contains("counts-up/violated"), "{text}");
-    // The printed command needs no variable, but the plan does not contain the value.
+    // Each command needs the variable, because no file has its value or its length.
     let plan = text.lines().find_map(|line| line.strip_prefix("Reproduce: ")?.split(' ').next_back()).unwrap();
-    assert!(!std::fs::read_to_string(plan).unwrap().contains("it's"));
-    let replayed = Command::new(env!("CARGO_BIN_EXE_reenact")).args(["replay", plan]).output().unwrap();
-    assert_eq!(replayed.status.code(), Some(1), "{replayed:?}");
+    let directory = std::path::Path::new(plan).ancestors().nth(2).unwrap();
+    let found =
+        Command::new("grep").args(["-rlE", "--exclude=*.state", "it's .o|HAS_BUG.*-bytes"]).arg(directory).output();
+    assert_eq!(String::from_utf8_lossy(&found.unwrap().stdout), "");
+    let replay = |value: Option<&str>| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_reenact"));
+        command.args(["replay", plan]).envs(value.map(|value| ("HAS_BUG", value))).output().unwrap().status.code()
+    };
+    assert_eq!([replay(Some(SECRET)), replay(None)], [Some(1), Some(3)]);
 
     for program in ["/no/such/program", "/bin/sleep"] {
         let (passed, text) = run_test_with("REENACT_PROGRAM", program);

@@ -290,6 +290,7 @@ mod tests {
             Some(Family::FullLogs) => 'F',
             Some(Family::Lag) => 'G',
             Some(Family::Overlap) => 'O',
+            Some(Family::Declaration) => unreachable!("it has no slots"),
         };
         families.into_iter().map(letter).collect()
     }

@@ -216,3 +216,15 @@ fn a_service_that_opens_its_port_late_is_not_a_job() {
     expect(folder.compose(&text(""), step), 0, &[crate::outcome::Sign::Gap(&["job", "api"])]);
     expect(folder.compose(&text("keeper serve log &"), step), 1, &[Fingerprint("programs-go-on/")]);
 }
+
+#[test]
+fn an_error_during_a_stop_fails_the_run_unless_it_is_about_the_network() {
+    for (handler, status) in
+        [("exit 1", 0), ("echo error: connection refused; exit 1", 0), ("echo error: no checkpoint; exit 1", 1)]
+    {
+        let node = format!("[node.db]\ncommand = 'trap \"{handler}\" TERM; sleep 1d & wait'\nready = 'true'\n");
+        let outcome =
+            Folder::new("").replay(&(node + "[run]\ntime = '2s'"), "{ at = '1s', do = 'restart', node = 'db' }");
+        crate::outcome::expect(outcome, status, &[]);
+    }
+}

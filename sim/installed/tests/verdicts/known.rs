@@ -3,7 +3,7 @@
 use crate::{
     folder::{Folder, one_line},
     outcome::{
-        Sign::{Is, Prints},
+        Sign::{Doubt, Is, Prints},
         expect,
     },
 };
@@ -84,4 +84,18 @@ fn an_entry_that_names_no_reason_or_half_a_word_accepts_nothing() {
         folder.write_plan(&system(&format!("'{entry}'")), &kills(&["a"]));
         expect(folder.line("replay plan.toml"), status, &[]);
     }
+}
+
+#[test]
+fn known_failures_may_end_a_written_scenario_but_not_most_random_runs() {
+    let system = |failing: &str| {
+        let node = "[node.db]\ncommand = '[ ! -e lock ] || { echo fatal: stale lock; exit 1; }; $LOCK; exec sleep 1d'";
+        let run = "[run]\ntime = '2s'\nrecovery = '2s'\nfaults = ['kill']\nknown = ['stale lock']";
+        let written = "[scenario.kill]\nsteps = [{ at = '0s', do = 'kill', node = 'db' }]";
+        Folder::new(&format!("{node}\nready = 'true'\n{written}\n[choices]\nLOCK = [{failing}, 'true']\n{run}"))
+    };
+    let mostly = system("'touch lock', 'touch ./lock', 'touch .//lock', 'touch .///lock'");
+    expect(mostly.line("run system.toml faults"), 3, &[Doubt("mostly-known")]);
+    expect(system("'touch lock', ':', 'sync'").line("run system.toml faults"), 0, &[]);
+    expect(mostly.run(&["run", "system.toml", "kill"]), 0, &[Prints("the scenario `kill` ended in a known failure")]);
 }

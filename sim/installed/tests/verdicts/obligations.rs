@@ -7,7 +7,9 @@ use crate::{
     image,
     outcome::{
         Outcome,
-        Sign::{Checked, Doubt, Fingerprint, Held, Impossible, Met, NoVerdict, Not, Prints, Quotes, Subject, Unmet},
+        Sign::{
+            Checked, Doubt, Fingerprint, Held, Impossible, Met, NoVerdict, Not, Passed, Prints, Quotes, Subject, Unmet,
+        },
         expect,
     },
     workloads,
@@ -75,11 +77,15 @@ fn a_default_run_proves_nothing_if_something_that_the_file_names_never_ran() {
     expect(Folder::new(&system(claims, "'kill'")).line("run system.toml"), 0, &[]);
     // No procedure starts the spare. Nothing writes, so a full disk makes no call fail.
     let with_spare = system(claims, "'kill'") + "\n[node.unused]\nspare = true\ncommand = 'exec sleep 1d'";
-    for broken in [with_spare, system("true", "'kill'"), system(claims, "'kill', 'disk-full'")] {
+    for (broken, spot_check) in
+        [(with_spare, 0), (system("true", "'kill'"), 3), (system(claims, "'kill', 'disk-full'"), 0)]
+    {
         let folder = Folder::new(&broken);
-        expect(folder.line("run system.toml"), 3, &[Doubt("never-met")]);
-        expect(folder.line("run system.toml --seeds 1..2"), 0, &[]);
+        expect(folder.line("run system.toml"), 3, &[Doubt("never-met"), Passed(60)]);
+        expect(folder.line("run system.toml --seeds 1..2"), spot_check, &[]);
     }
+    let exempt = system(claims, "'kill', 'disk-full'") + "\nexempt = ['disk-full']";
+    expect(Folder::new(&exempt).line("run system.toml"), 0, &[Passed(20)]);
 
     let folder = Folder::new(&system("true", "'kill'"));
     expect(folder.line("fuzz system.toml --seeds 1..20 --corpus target/corpus"), 3, &[Doubt("never-met")]);
@@ -94,15 +100,37 @@ fn a_default_run_proves_nothing_if_something_that_the_file_names_never_ran() {
 }
 
 #[test]
-#[ignore = "night: it needs 400 runs"]
-fn a_campaign_proves_nothing_if_the_system_refuses_every_call_of_an_admin_table() {
+fn a_search_with_the_default_work_owes_all_and_goes_on_until_it_has_done_so() {
+    let system = |work| {
+        let node = "[node.db]\ncount = 3\nsetup = 'seq 99 >data'\ncommand = 'exec sleep 1d'\nready = 'true'\n";
+        Folder::new(&format!("{node}damage = ['data']\n[client]\nverify = 'true'\n{RUN}['kill']\nwork = {work}"))
+    };
+    let search = "run system.toml --work-max 1";
+    expect(system(1_000_000).line(search), 0, &[Passed(1), Unmet(&["damage"], &[])]);
+    expect(system(1).line(search), 0, &[Passed(2), Met(&["damage"])]);
+}
+
+#[test]
+fn the_second_seed_upgrades_and_rolls_back() {
+    let node = "[node.db]\ncount = 2\ncommand = 'exec sleep 1d'\nupgrade = 'exec sleep 2d'\nready = 'true'\n";
+    let folder = Folder::new(&format!("{node}[client]\nverify = 'true'\n{RUN}['kill', 'upgrade']"));
+    expect(folder.line("run system.toml faults --seed 2"), 0, &[Met(&["upgrade"]), Met(&["rollback"])]);
+}
+
+#[test]
+fn a_search_proves_nothing_if_the_system_refuses_every_call_of_an_admin_table() {
     let system = |command: &str| {
         let admin = format!("[admin.inspect]\ncommand = '{command}'\nmay-refuse = true\n");
         Folder::new(&format!("[node.db]\ncommand = 'exec sleep 1d'\nready = 'true'\n{admin}{RUN}['kill']"))
     };
-    let campaign = "run system.toml inspect --seeds 1..200";
+    let campaign = "run system.toml inspect";
     expect(system("true").line(campaign), 0, &[Met(&["admin", "inspect"])]);
     expect(system("false").line(campaign), 3, &[Doubt("never-met"), Unmet(&["admin", "inspect"], &[])]);
+    expect(
+        system("echo assertion failed; exit 101").line("run system.toml inspect --seed 1"),
+        1,
+        &[Quotes("assertion")],
+    );
 }
 
 #[test]

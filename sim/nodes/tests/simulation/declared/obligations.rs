@@ -33,17 +33,29 @@ fn each_declaration_must_happen() {
             .sometimes("small", || (), stores(1))
     };
     all().test_command("run --seeds 1..10", 0, "not tested yet: the failpoint `nowhere`");
+    let line = |(subject, name)| {
+        format!(
+            "never tested: {subject} `{name}`: the test declares it; correct or remove it, or list `{name}` in `exempt`\n"
+        )
+    };
     let unmet = [
-        "the failpoint `nowhere`",
-        "the kind of message `gossip`",
-        "the operation `refused`",
-        "the role `nobody`",
-        "the state `huge`",
+        ("the failpoint", "nowhere"),
+        ("the kind of message", "gossip"),
+        ("the operation", "refused"),
+        ("the role", "nobody"),
     ];
-    let line =
-        |name| format!("never tested: {name}: the system declares it; correct or remove it, or run more seeds\n");
-    all().test_command("run --seeds 1..200", 3, &unmet.map(line).concat());
+    all().test_command("run", 3, &unmet.map(line).concat());
+    all().exempt(unmet.map(|(_, name)| name)).test_command("run", 0, "20 runs");
+    all().exempt(unmet.map(|(_, name)| name)).test_command("run --seeds 1..200", 3, &line(("the state", "huge")));
     only(plain(), "pause").sometimes("small", || (), stores(1)).test_command("run --seeds 1..200", 0, "200 runs");
+}
+
+#[test]
+fn the_first_plans_aim_at_each_declaration() {
+    for (seed, met) in [(2, r#"["step","rollback"]"#), (4, r#"["operation","tidy"]"#), (8, r#"["step","disk-fault"]"#)]
+    {
+        super::full().test_command(&format!("run random --seed {seed} --json"), 0, &format!(r#""term":{met}}}"#));
+    }
 }
 
 #[test]
