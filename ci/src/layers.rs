@@ -124,7 +124,7 @@ pub const CRATES: &[Crate] = &[
     Crate {
         folder: "scenarios/cli",
         name: "cli",
-        may_use: &["cluster", "env", "harness", "installed", "processes", "scenarios"],
+        may_use: &["cluster", "env", "failpoints", "harness", "installed", "processes", "scenarios"],
         never: &[],
     },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },

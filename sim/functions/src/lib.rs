@@ -107,9 +107,9 @@ pub fn entries(file: &[u8]) -> Vec<Function> {
     Elf::parse(file).map(|elf| read(&elf, None)).unwrap_or_default()
 }
 
-/// The same without the functions of C++ that none of these patterns can match, whose names it need not demangle.
+/// The same without the mangled functions that none of these patterns can match, whose names it need not demangle.
 pub fn entries_for(file: &[u8], patterns: &[impl AsRef<str>]) -> Vec<Function> {
-    let words: Option<Vec<&str>> = patterns.iter().map(|it| pattern::word_in_cpp_symbols(it.as_ref())).collect();
+    let words: Option<Vec<&str>> = patterns.iter().map(|it| pattern::word_in_symbols(it.as_ref())).collect();
     Elf::parse(file).map(|elf| read(&elf, words.as_deref())).unwrap_or_default()
 }
 
@@ -126,11 +126,11 @@ pub fn describe(file: &[u8]) -> Description {
     description
 }
 
-/// With `words`, leaves out the functions of C++ whose symbols contain none of them.
+/// With `words`, leaves out the functions of C++ and Rust whose symbols contain none of them.
 fn read(elf: &Elf<'_>, words: Option<&[&str]>) -> Vec<Function> {
     let is_unwanted = |symbol: &&str| {
-        let is_cpp = symbol.starts_with("_Z") && !symbol.contains("17h");
-        is_cpp && words.is_some_and(|words| !words.iter().any(|word| symbol.contains(word)))
+        let is_mangled = symbol.starts_with("_Z") || symbol.starts_with("_R");
+        is_mangled && words.is_some_and(|words| !words.iter().any(|word| symbol.contains(word)))
     };
     let entry = |(address, symbols): (u64, Vec<&str>)| {
         if !symbols.is_empty() && symbols.iter().all(is_unwanted) {

@@ -29,11 +29,12 @@ fn matcher(pattern: &str) -> impl Fn(&str) -> bool {
     }
 }
 
-/// A word that every symbol of C++ contains if the pattern matches its name. Symbols abbreviate operators and parts of
-/// `std`, and a `*` may stand for those.
-pub(crate) fn word_in_cpp_symbols(pattern: &str) -> Option<&str> {
-    let is_plain = pattern.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == ':');
-    pattern.rsplit("::").next().filter(|_| is_plain && !pattern.contains("std::"))
+/// A word that every symbol of C++ or Rust contains if the pattern matches its name. Symbols of C++ abbreviate
+/// operators and parts of `std`, and a `*` may stand for those. None of them has two underscores.
+pub(crate) fn word_in_symbols(pattern: &str) -> Option<&str> {
+    let is_of_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let is_plain = pattern.chars().all(|c| is_of_word(c) || c == ':') && !pattern.contains("std::");
+    pattern.rsplit(|c| !is_of_word(c)).next().filter(|word| is_plain || word.matches('_').count() >= 2)
 }
 
 /// For each function of a file, the name by which a step with this pattern waits for it.
@@ -96,7 +97,8 @@ mod tests {
     #[test]
     fn only_a_plain_pattern_rules_out_symbols() {
         let patterns = ["db::Log::append", "append", "db::*", "db::operator()", "std::allocator::allocator", "a+0x1@f"];
-        assert_eq!(patterns.map(word_in_cpp_symbols), [Some("append"), Some("append"), None, None, None, None]);
+        assert_eq!(patterns.map(word_in_symbols), [Some("append"), Some("append"), None, None, None, None]);
+        assert_eq!(word_in_symbols("std::panicking::*panic_with_hook"), Some("panic_with_hook"));
     }
 
     #[test]

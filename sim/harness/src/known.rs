@@ -11,7 +11,6 @@ use runs::known::{is_only_step_kind, names_test_case, quoted};
 
 use crate::{
     any::AnyPlan,
-    campaign::coverage::Totals,
     cases::TIMING_ASSUMPTIONS,
     failure::ReportedFailure,
     outcome::Outcome,
@@ -98,20 +97,12 @@ pub fn only_known_failures(hits: &BTreeMap<String, u64>, passed: u64, failed: u6
 }
 
 /// Returns the part of a command's summary that lists the known failures that occurred, and the entries that no run
-/// hit. `hits` counts the runs per known fingerprint.
-pub fn summary_lines(entries: &[KnownEntry], hits: &BTreeMap<String, u64>, totals: &Totals) -> String {
-    let (passed, failed) = (totals.count(Class::Pass), totals.failed());
+/// hit. `hits` counts the runs per known fingerprint; `passed` and `failed` count the passes and the other violations.
+pub fn summary_lines(entries: &[KnownEntry], hits: &BTreeMap<String, u64>, passed: u64, failed: u64) -> String {
     let mut text = String::new();
     for (fingerprint, runs) in hits {
         text.push_str(&format!("known failure: {} ({})\n", inline(fingerprint), counted(*runs, "run")));
         text.push_str(&note_lines(entries, fingerprint));
-    }
-    for (scenario, runs) in totals.written_ended_known() {
-        text.push_str(&format!(
-            "the scenario `{}` ended in a known failure ({})\n",
-            inline(scenario),
-            counted(runs, "run")
-        ));
     }
     // Entries with notes form a catalog of bugs, and a short campaign misses most of them.
     let without_notes: Vec<KnownEntry> = entries.iter().filter(|entry| entry.note().is_none()).cloned().collect();

@@ -10,13 +10,12 @@ use serde::Serialize;
 
 use crate::{
     any::AnySystem,
-    campaign::coverage::Totals,
     evidence::{self, Row, Term},
     text::{counted, inline},
 };
 
 /// The number of runs that `run` gives each scenario by default.
-const DEFAULT_RUNS: u64 = 20;
+pub(crate) const DEFAULT_RUNS: u64 = 20;
 
 /// The number of runs after which a search must have reached even what no plan can aim at.
 pub const CAMPAIGN_RUNS: u64 = 200;
@@ -48,16 +47,6 @@ impl AimTurn {
         let (passes, offset) = (seed.wrapping_sub(1) / period, (seed.wrapping_sub(1) % period) as usize);
         Self { passes, earlier: declarations.min(offset / 2), is_aimed: offset % 2 == 1 && offset / 2 < declarations }
     }
-}
-
-/// Returns how many whole default searches the runs amount to. With 0, they are a spot check.
-pub(crate) fn default_searches(totals: &Totals) -> u64 {
-    let by_runs = totals.by_scenario.values().map(|(runs, _)| runs / DEFAULT_RUNS);
-    let by_work = totals.evidence.rows().filter_map(|(row, _)| match row {
-        Row::DefaultWork(work) => totals.steps.checked_div(*work),
-        _ => None,
-    });
-    by_runs.chain(by_work).max().unwrap_or(0)
 }
 
 /// Whether the user exempts the obligations and properties with this name.

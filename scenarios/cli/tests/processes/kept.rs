@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Command};
 
 use cluster::test::{KeptPlans, Runner};
 
-use crate::{Bug, ONCE, counts_up, power_loss, server};
+use crate::{Bug, ONCE, SECOND, counts_up, server};
 
 #[test]
 fn each_toml_file_runs_or_is_refused_or_listed() {
@@ -29,7 +29,11 @@ fn each_toml_file_runs_or_is_refused_or_listed() {
 #[test]
 fn commands_refuse_a_test_that_is_older_than_its_sources() {
     let cluster = server(Some(Bug::CountInStatic)).invariant("counts-up", || 0, counts_up);
-    cluster.scenario("s", power_loss).test_command(ONCE, 1, "counts-up/violated");
+    cluster.scenario("s", |plan| _ = plan.wait(SECOND).power_loss("server-1", SECOND)).test_command(
+        ONCE,
+        1,
+        "counts-up/violated",
+    );
 
     let name = "../reenact/reenact-cli/kept-commands_refuse_a_test_that_is_older_than_its_sources.processes";
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);

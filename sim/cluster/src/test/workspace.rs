@@ -1,4 +1,4 @@
-//! What cargo knows about the workspace of a test: its crates, and the sources of its binaries.
+//! Asks cargo about the workspace of a test: its crates, and the sources of its binaries.
 
 use std::{
     collections::BTreeSet,
@@ -34,7 +34,8 @@ impl Workspace {
             serde_json::from_slice::<Value>(&output.stdout).ok()
         };
         let metadata = std::env::var_os("CARGO").and_then(ask).unwrap_or_default();
-        let is_product = |target: &&Value| ["lib", "rlib", "bin"].map(Value::from).contains(&target["kind"][0]);
+        let is_product =
+            |target: &&Value| items(&target["kind"]).any(|kind| ["lib", "rlib", "bin"].contains(&text(kind)));
         let targets = items(&metadata["packages"]).flat_map(|package| items(&package["targets"]));
         let mut crates: Vec<String> =
             targets.filter(is_product).filter_map(|target| Some(target["name"].as_str()?.replace('-', "_"))).collect();

@@ -289,6 +289,16 @@ impl Totals {
         Class::ALL.iter().filter(|class| class.is_violation()).map(|class| self.count(*class)).sum()
     }
 
+    /// Returns how many whole default searches the runs amount to. With 0, they are a spot check.
+    pub(crate) fn default_searches(&self) -> u64 {
+        let by_runs = self.by_scenario.values().map(|(runs, _)| runs / obligations::DEFAULT_RUNS);
+        let by_work = self.evidence.rows().filter_map(|(row, _)| match row {
+            Row::DefaultWork(work) => self.steps.checked_div(*work),
+            _ => None,
+        });
+        by_runs.chain(by_work).max().unwrap_or(0)
+    }
+
     /// Returns the number of runs that belong to no written scenario.
     pub(crate) fn random_runs(&self) -> u64 {
         self.runs.saturating_sub(self.evidence.count(&Row::Written))

@@ -212,7 +212,7 @@ impl<'a> Assessor<'a> {
     }
 
     fn is_full_search(&self) -> bool {
-        self.is_search && obligations::default_searches(self.campaign_totals) > 0
+        self.is_search && self.campaign_totals.default_searches() > 0
     }
 
     /// Returns the assertions that enough runs have missed. `always` is an invariant, so a default search must reach

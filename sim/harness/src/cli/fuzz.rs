@@ -380,7 +380,7 @@ impl Campaign {
         let goes_on = self.shard.count == 1
             && is_search
             && !interrupt::happened()
-            && obligations::default_searches(&state.totals) <= obligations::EXTRA_BUDGETS
+            && state.totals.default_searches() <= obligations::EXTRA_BUDGETS
             && exit_status::Assessor::new(system, &state.totals).with_search(true).assess().awaits_declarations();
         let start = chosen.map_or(self.header.first_seed, |seeds| seeds.last.saturating_add(1));
         let first = (start..u64::MAX).find(|seed| !state.has_finished(*seed)).filter(|_| goes_on)?;

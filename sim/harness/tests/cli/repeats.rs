@@ -8,7 +8,7 @@ use crate::program::{Script, assert_contains, events};
 fn only_the_first_run_of_a_known_failure_is_repeated() {
     let outputs = [1, 3].map(|jobs| {
         let script = Script::new("loses@2 loses@3 loses@4 known=lost");
-        let output = script.output(&format!("run s --seeds 1..4 --json --out o --jobs {jobs}"), 0);
+        let output = script.output(&format!("run s --seeds 1..4 --json --out o --jobs {jobs}"), 3);
         assert_eq!(script.run_count(), 5);
         assert_contains(&script.read("o/faults-2.html"), &["a write is lost"]);
         assert_contains(&script.read("o/faults-4.txt"), &["a write is lost"]);

@@ -45,7 +45,7 @@ enum Declaration<'a> {
     Admins(Vec<usize>),
 }
 
-/// What a seed of the general scenario is for.
+/// The purpose of a seed of the general scenario.
 pub enum SeedUse {
     /// The number of its plan in the family of declarations.
     Declaration(u64),

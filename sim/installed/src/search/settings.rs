@@ -154,3 +154,29 @@ pub fn generate_survival_knobs(plan: &mut Plan<Installed>, system: &SystemFile, 
         plan.knobs.set(knobs::REST, Nanos::secs(1));
     }
 }
+
+/// Sets the knob that selects which `[workload.KIND]` table a plan runs, if the system file has several. The arguments
+/// are those of [`select_workload`].
+pub fn set_workload(plan: &mut Plan<Installed>, position: u64, admin: Option<usize>) {
+    let count = plan.setup.workload_tables.len() as u64;
+    if count > 1 {
+        plan.knobs.set(knobs::WORKLOAD, select_workload(position, admin, count));
+    }
+}
+
+/// Returns the `[workload.KIND]` table for a plan, as a number from 1 to `count`. `position` counts the plans from 1.
+/// `admin` is the index of the `[admin.NAME]` table that the scenario tests, if any.
+///
+/// The workloads take turns, so that a few seeds or a few scenarios reach them all. The plan families take turns as
+/// well, so the order shifts by one after each block of plans. That way, each workload is combined with every family.
+fn select_workload(position: u64, admin: Option<usize>, count: u64) -> u64 {
+    /// The minimum number of plans in a block: the length of the longest cycle in which plan families take turns.
+    const BLOCK_LENGTH_MIN: u64 = 12;
+    /// The minimum number of plans that run each workload before the order shifts.
+    const TURNS_PER_BLOCK_MIN: u64 = 3;
+
+    let turn = super::turns::turn_index(position);
+    let block = turn / BLOCK_LENGTH_MIN.max(count * TURNS_PER_BLOCK_MIN);
+    let scenario_offset = admin.map_or(0, |admin| admin as u64 + 1);
+    1 + (turn % count + block + scenario_offset) % count
+}

@@ -318,7 +318,7 @@ impl FinalReport<'_> {
             coverage::table(self.overview.system, totals, self.gaps, self.is_whole_search),
             failure_text::summary_lines(self.summary_lines, "")
         );
-        text.push_str(&known::summary_lines(self.known, &totals.known, totals));
+        text.push_str(&known::summary_lines(self.known, &totals.known, totals.count(Class::Pass), totals.failed()));
         for reason in &self.assessment.inconclusive_reasons {
             // The table and the summary already mention the other reasons.
             if matches!(
@@ -357,7 +357,7 @@ impl FinalReport<'_> {
         } else if totals.runs > 0 {
             text += &(brief::counts_line(totals) + &brief::notice_lines(overview.system, &totals.evidence));
         }
-        text += &known::summary_lines(self.known, &totals.known, totals);
+        text += &known::summary_lines(self.known, &totals.known, totals.count(Class::Pass), totals.failed());
         text += &self.rarer_fact_lines();
 
         let bugs = overview.distinct_bugs();

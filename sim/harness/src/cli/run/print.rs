@@ -164,7 +164,12 @@ fn tolerated_failure_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
     }
 
     let known_counts = known_failure_counts(jobs, summary);
-    lines + &known::summary_lines(&summary.known_entries, &known_counts, totals)
+    lines += &known::summary_lines(&summary.known_entries, &known_counts, totals.count(Class::Pass), totals.failed());
+    for (scenario, runs) in totals.written_ended_known() {
+        let (scenario, runs) = (text::inline(scenario), counted(runs, "run"));
+        lines += &format!("the scenario `{scenario}` ended in a known failure ({runs})\n");
+    }
+    lines
 }
 
 /// Returns the number of runs that hit each known failure, by fingerprint. A failure that `test` hit only in its

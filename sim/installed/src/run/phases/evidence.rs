@@ -101,7 +101,7 @@ fn record_commands_in_procedures(world: &mut World<'_>) {
         _ => None,
     };
     let mut succeeded = Vec::new();
-    for (index, table) in admins.iter().enumerate() {
+    for (index, table) in admins.iter().enumerate().filter(|(_, table)| !table.is_command) {
         let steps = (1..).zip(&table.steps).filter(|(number, _)| world.operator().has_succeeded(index, *number, None));
         succeeded.extend(steps.filter_map(|(_, step)| text(step)));
     }

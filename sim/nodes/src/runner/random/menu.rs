@@ -46,7 +46,7 @@ pub(crate) struct Menu {
     pub(crate) has_rollbacks: bool,
     pub(crate) has_disk_errors: bool,
     pub(crate) changes: Changes,
-    /// What this plan must test.
+    /// The declaration that this plan must test.
     pub(crate) declaration: Option<Declaration>,
     /// The operation that recovers from a lost majority, and the groups that can lose theirs.
     pub(crate) recovery: Option<(&'static str, Vec<Vec<String>>)>,

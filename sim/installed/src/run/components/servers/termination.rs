@@ -230,7 +230,7 @@ impl Servers {
     }
 
     /// Whether a server that was asked to stop has exited with an error. Many programs use their status only to report
-    /// the signal, or complain about peers that are gone. So unless the file is strict, the log must have another error.
+    /// the signal, or complain about peers that are gone. So only a strict file needs no other error in the log.
     fn has_failed_to_stop(&self, context: &ExitContext<'_, '_>, node: usize, status: ExitStatus) -> bool {
         /// A shell adds this to the number of the signal that killed its command.
         const SIGNAL_STATUS_BASE: i32 = 128;
