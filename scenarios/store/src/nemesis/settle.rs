@@ -46,8 +46,7 @@ async fn wait(cluster: &Cluster) -> Waited {
         return Waited::ForNothing;
     }
     show();
-    let healed_ns = cluster.recorder().with_context(|context| context.health().healed_ns());
-    let since_ns = sim.true_ns().max(healed_ns.unwrap_or(0));
+    let since_ns = sim.true_ns();
     while !waiting.is_empty() {
         let is_late = |work: &Work| sim.true_ns() > work.deadline_ns(since_ns);
         if waiting.iter().any(is_late) {

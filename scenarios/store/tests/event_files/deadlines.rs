@@ -165,13 +165,14 @@ pub fn cases() -> Vec<Case> {
         debt(run, 0, 0);
         wait(run, 60);
     });
-    // No step waits for the compaction, so only the time after the end of all faults counts.
-    let healed = pair("work-ends-in-time", "overdue/compaction", |run, is_wrong| {
+    // A compaction needs only its own process, so its time runs during a fault of another one. No step waits for it.
+    let unrelated = pair("work-ends-in-time", "overdue/compaction", |run, is_wrong| {
+        let node = if is_wrong { 2 } else { 1 };
         debt(cluster(run), 4, 0);
-        wait(run, 1);
-        run.wait_ms(60_000).simulator(0, SimulatorEvent::FaultInjected { kind: "reset".into() });
+        run.simulator(0, SimulatorEvent::FaultInjected { kind: "reset".into() });
+        run.simulator(node, SimulatorEvent::FaultInjected { kind: "lasts: hang-disk".into() }).wait_ms(60_000);
+        run.simulator(node, SimulatorEvent::FaultInjected { kind: "ended: hang-disk".into() });
         run.simulator(0, SimulatorEvent::Healed {});
-        wait(run, if is_wrong { 60 } else { 1 });
         debt(run, 0, 0);
     });
     let stops = pair("errors-match-faults", "exit-without-fault", |run, is_wrong| {
@@ -182,7 +183,7 @@ pub fn cases() -> Vec<Case> {
         let cause = scenarios::event::Exit::Exited("asked to stop and did not in time".into());
         run.simulator(1, SimulatorEvent::ProcessExited { cause });
     });
-    late.chain(faults).chain([asleep, promoted, pending, wiped, healed, stops]).flatten().collect()
+    late.chain(faults).chain([asleep, promoted, pending, wiped, unrelated, stops]).flatten().collect()
 }
 
 /// Three stores serve region 1, and the first one leads it.

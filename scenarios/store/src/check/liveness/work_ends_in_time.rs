@@ -1,8 +1,5 @@
 //! Checks that every command and background job finishes before its deadline; see `deadlines` for the table.
 //!
-//! A fault can delay work in ways that the table does not know. So the time for a job starts again when all faults have
-//! ended. Before that, a deadline counts only if a `settle` step waits for it.
-//!
 //! The checker records the first missed deadline, but reports it only at the end of the run. If the work never
 //! finishes, another checker may then report that first, along with the state in which the cluster is stuck.
 
@@ -14,7 +11,7 @@ use super::super::{
     Check, CheckContext, CheckSpec, Judged, Store, Violation,
     deadlines::{Job, Work, open_work},
 };
-use crate::event::{Body, Event, SimulatorEvent, Topic};
+use crate::event::{Body, Event, Topic};
 
 pub const WORK_ENDS_IN_TIME: CheckSpec<Store> = CheckSpec {
     name: "work-ends-in-time",
@@ -70,14 +67,11 @@ impl WorkEndsInTime {
     fn look(&mut self, event: &Event, context: &CheckContext) {
         self.next_look_ns = event.time_ns + LOOK_NS;
         let before = std::mem::take(&mut self.seen);
-        let is_awaited =
-            matches!(&event.body, Body::Simulator(SimulatorEvent::FaultInjected { kind }) if kind.as_str() == "settle");
-        let counts_from_ns = context.health().healed_ns().unwrap_or(if is_awaited { 0 } else { u64::MAX });
         for work in open_work(context) {
             let (seen_ns, seq) = before.get(&work.identity()).copied().unwrap_or((event.time_ns, event.seq));
             self.judged += 1;
             self.seen.insert(work.identity(), (seen_ns, seq));
-            if event.time_ns > work.deadline_ns(seen_ns.max(counts_from_ns)) && self.missed.is_none() {
+            if event.time_ns > work.deadline_ns(seen_ns) && self.missed.is_none() {
                 let missed = violation(&work, event.time_ns - seen_ns, context).against(seq, "the work had begun here");
                 self.missed = Some(missed.against(event.seq, "its deadline had passed here"));
             }
