@@ -343,6 +343,28 @@ fn ends() -> Vec<Case> {
         passes(check, "a store reports, and is lost before it votes", |run| {
             second_loss(run);
             run.fact(0, Placement::RecoveryReportAccepted { store: 2, step: 1, peers: 1 });
+            is_asked(run, 3);
+            runs_out_of_time(run);
+        }),
+        violates(check, "gave-up", "a store is lost, but the recovery has all reports", |run| {
+            second_loss(run);
+            for store in [2, 3] {
+                is_asked(run, store);
+                run.fact(0, Placement::RecoveryReportAccepted { store, step: 1, peers: 1 });
+            }
+            runs_out_of_time(run);
+        }),
+        passes(check, "a recovery waits in vain for a lost store without a voter", |run| {
+            recovers(run);
+            unrelated_loss(run);
+            is_asked(run, 3);
+            run.fact(0, Placement::RecoveryReportAccepted { store: 3, step: 1, peers: 1 });
+            runs_out_of_time(run);
+        }),
+        violates(check, "gave-up", "a silent store shares no region with the lost one", |run| {
+            recovers(run);
+            unrelated_loss(run);
+            is_asked(run, 3);
             runs_out_of_time(run);
         }),
         passes(check, "a recovery waits in vain for a store that was lost before it began", |run| {
@@ -378,6 +400,27 @@ fn second_loss(run: &mut RunBuilder) {
     two_writes(run);
     stores_lost(run, &[1]);
     run.kill(2).simulator(2, SimulatorEvent::DiskWiped {});
+}
+
+/// Store 4, which has no peer, is lost.
+fn unrelated_loss(run: &mut RunBuilder) {
+    run.start(4).fact(4, lifecycle::Fact::Started { store: 4, release: "8.1.0".into(), peers: 0 });
+    run.kill(4).simulator(4, SimulatorEvent::DiskWiped {});
+}
+
+/// The placement driver sends a store an empty plan for the first step.
+fn is_asked(run: &mut RunBuilder, store: u64) {
+    let fact = Placement::RecoveryPlanDispatched {
+        store,
+        step: 1,
+        force_leaders: 0,
+        demotes: 0,
+        tombstones: 0,
+        creates: 0,
+        keeps_leaders: false,
+        again: false,
+    };
+    run.fact(0, fact);
 }
 
 fn runs_out_of_time(run: &mut RunBuilder) {
@@ -448,6 +491,26 @@ fn finished() -> Vec<Case> {
             recovery_begins(run, 10);
             run.kill(3).simulator(3, SimulatorEvent::DiskWiped {});
             run.fact(0, Placement::RecoveryEnded { outcome: "finished".into(), step: 11, cause: "".into() });
+        }),
+        violates(check, "no-majority", "a lost store without a voter excuses no region", |run| {
+            recovers(run);
+            unrelated_loss(run);
+            recovery_finishes(run);
+        }),
+        violates(check, "hole", "a lost store excuses only the keys of its regions", move |run| {
+            two_writes(run);
+            stores_lost(run, &[1, 2]);
+            run.changed(3, &alone("", "m"), "conf-change", 8);
+            run.kill(3).simulator(3, SimulatorEvent::DiskWiped {});
+            recovery_finishes(run);
+        }),
+        violates(check, "names-a-failed-store", "a lost store without a voter excuses no failed peer", |run| {
+            recovers(run);
+            failed_peers_removed(run);
+            unrelated_loss(run);
+            recovery_finishes(run);
+            run.changed(3, &with_peers(&region(1, "", "", 1), 5, &[(13, 3), (12, 2)]), "conf-change", 9);
+            run.simulator(0, SimulatorEvent::ConvergeEnded { reasons: Vec::new() });
         }),
         violates(check, "names-a-failed-store", "a region gets a peer on a failed store again", |run| {
             recovers(run);

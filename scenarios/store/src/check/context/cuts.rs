@@ -55,8 +55,9 @@ pub struct Cuts {
     failed_stores: SortedVectorSet<StoreId>,
     /// The processes of failed stores. They may still run, but their data does not count.
     failed_nodes: SortedVectorSet<NodeId>,
-    /// The stores that have lost their disks, and that no recovery has declared failed.
-    undeclared_losses: SortedVectorSet<StoreId>,
+    /// The stores that have lost their disks, and that no recovery has declared failed, each with the regions in which
+    /// it knew that it had a voter.
+    undeclared_losses: SortedVectorMap<StoreId, Vec<Arc<Region>>>,
     had_force_leader: SortedVectorSet<RegionId>,
     /// The indexes of the entries that rolled back a merge, by source.
     rollbacks: SortedVectorSet<(RegionId, u64)>,
@@ -135,8 +136,31 @@ impl Cuts {
 
     /// The stores that have lost their disks, and that no recovery has declared failed. A recovery waits for them in
     /// vain, whenever the loss happened. The next one must name them.
-    pub(crate) fn undeclared_losses(&self) -> &SortedVectorSet<StoreId> {
-        &self.undeclared_losses
+    pub(crate) fn undeclared_losses(&self) -> impl Iterator<Item = StoreId> {
+        self.undeclared_losses.keys().copied()
+    }
+
+    /// Whether a voter of the region is on one of the [undeclared losses](Self::undeclared_losses).
+    pub(crate) fn has_lost_voter(&self, region: &Region) -> bool {
+        self.undeclared_losses().any(|store| has_voter_on(region, store))
+    }
+
+    /// The regions that had a voter on an undeclared loss, as that store or the survivors knew them. They may overlap.
+    pub(crate) fn regions_with_lost_voters(&self) -> Vec<Arc<Region>> {
+        let mut regions = self.newest_surviving_regions();
+        regions.retain(|region| self.has_lost_voter(region));
+        regions.extend(self.undeclared_losses.values().flatten().cloned());
+        regions
+    }
+
+    /// Whether a store is a member of the region, or has a peer in its range.
+    pub(crate) fn shares_region(&self, store: StoreId, region: &Region) -> bool {
+        let has_peer_in_range = |node: &NodeId| self.regions_of(*node).any(|own| own.overlaps(region));
+        region.peer_on(store).is_some() || self.nodes.get(&store).is_some_and(has_peer_in_range)
+    }
+
+    fn regions_of(&self, node: NodeId) -> impl Iterator<Item = &Arc<Region>> {
+        self.surviving.iter().filter(move |((other, _), _)| *other == node).map(|(_, (_, region))| region)
     }
 
     /// Whether a region ever had a force leader.
@@ -234,8 +258,12 @@ impl Cuts {
             }
             Body::Node(Fact::Recovery(fact)) => self.recovery(event.node, fact, reference, ops, points),
             Body::Simulator(SimulatorEvent::DiskWiped {}) => {
-                let stores = self.nodes.iter().filter(|(_, node)| **node == event.node).map(|(store, _)| *store);
-                self.undeclared_losses.extend(stores.filter(|store| !self.failed_stores.contains(store)));
+                for (&store, &node) in &self.nodes {
+                    if node == event.node && !self.failed_stores.contains(&store) {
+                        let regions = self.regions_of(node).filter(|region| has_voter_on(region, store)).cloned();
+                        self.undeclared_losses.insert(store, regions.collect());
+                    }
+                }
                 // The process may start a new store, which does not fail with the old one.
                 self.nodes.retain(|_, node| *node != event.node);
                 self.failed_nodes.remove(&event.node);
@@ -364,6 +392,10 @@ impl Cuts {
         };
         voters.copied().find(has_entry).map(|peer| peer.id)
     }
+}
+
+fn has_voter_on(region: &Region, store: StoreId) -> bool {
+    region.peers.iter().any(|peer| peer.store == store && peer.role() != Role::Learner)
 }
 
 impl Log {

@@ -7,6 +7,8 @@
 //!
 //! A leader may propose a membership change after its store's report, and lose its majority before the placement driver
 //! hears of it. That is the same as a change right after the recovery, and the operator has to recover again.
+//!
+//! A store may also lose its disk after its last report. That excuses the regions that had a voter there.
 
 use std::sync::Arc;
 
@@ -50,10 +52,16 @@ struct Finished {
     told: SortedVectorMap<RegionId, Arc<Region>>,
     /// The leaders that have proposed a membership change in this recovery, and whose stores have not reported since.
     proposed: SortedVectorSet<(NodeId, RegionId)>,
+    /// The regions that had a voter on a lost store that the last recovery did not name.
+    excused: Vec<Arc<Region>>,
     judged: u64,
 }
 
 impl Finished {
+    fn is_excused(&self, region: &Region) -> bool {
+        self.excused.iter().any(|excused| excused.overlaps(region))
+    }
+
     fn tell(&mut self, region: &Arc<Region>) {
         let told = self.told.entry(region.id).or_insert_with(|| region.clone());
         if told.epoch.conf_ver < region.epoch.conf_ver {
@@ -71,12 +79,15 @@ fn judge_coverage(state: &Finished, context: &CheckContext) -> Judged {
             format!("the recovery has finished, but no region has the keys from `{}` on", from.escape_ascii()),
         )
     };
-    for region in context.cuts().newest_surviving_regions() {
+    let mut regions = context.cuts().newest_surviving_regions();
+    regions.extend(state.excused.iter().cloned());
+    regions.sort_by(|a, b| a.start.cmp(&b.start));
+    for region in regions {
         let Some(from) = &reached else { break };
         if region.start > *from {
             return Err(hole(from));
         }
-        if !can_elect(&region) {
+        if !can_elect(&region) && !state.is_excused(&region) {
             let is_proposed_late = state.proposed.iter().any(|(_, id)| *id == region.id);
             let was_sound = |told: &Arc<Region>| told.epoch.conf_ver < region.epoch.conf_ver && can_elect(told);
             if !(is_proposed_late && state.told.get(&region.id).is_some_and(was_sound)) {
@@ -85,13 +96,13 @@ fn judge_coverage(state: &Finished, context: &CheckContext) -> Judged {
             }
             mark!(context.marks(), site::MAJORITY_LOST_AFTER_THE_REPORTS);
         }
-        reached = (!region.end.is_empty()).then(|| region.end.clone());
+        reached = (!region.end.is_empty()).then(|| from.max(&region.end).clone());
     }
     reached.map_or(Ok(()), |from| Err(hole(&from)))
 }
 
-fn judge_failed_stores(context: &CheckContext, judged: impl Fn(RegionId) -> bool) -> Judged {
-    for region in context.cuts().newest_surviving_regions().iter().filter(|region| judged(region.id)) {
+fn judge_failed_stores(context: &CheckContext, judged: impl Fn(&Region) -> bool) -> Judged {
+    for region in context.cuts().newest_surviving_regions().iter().filter(|region| judged(region)) {
         let lost = region.peers.iter().find(|peer| context.cuts().is_failed_store(peer.store));
         if let Some(lost) = lost {
             let detail = format!("region {} still has peer {} on the failed store {}", region.id, lost.id, lost.store);
@@ -138,7 +149,8 @@ impl Check<Store> for Finished {
                 Ok(())
             }
             Body::Node(Fact::Placement(fact::Fact::RecoveryEnded { outcome, .. })) => {
-                self.finished = outcome.as_str() == "finished" && context.cuts().undeclared_losses().is_empty();
+                self.finished = outcome.as_str() == "finished";
+                self.excused = context.cuts().regions_with_lost_voters();
                 if !self.finished || !context.begins_with_new_cluster() {
                     return Ok(());
                 }
@@ -147,7 +159,8 @@ impl Check<Store> for Finished {
             }
             // `recovery-ends` judges a recovery that did not finish.
             Body::Simulator(SimulatorEvent::ConvergeEnded { reasons }) if self.finished => {
-                judge_failed_stores(context, |region| reasons.is_empty() || self.led.contains(&region))
+                let must_be_repaired = |region: &Region| reasons.is_empty() || self.led.contains(&region.id);
+                judge_failed_stores(context, |region| must_be_repaired(region) && !self.is_excused(region))
             }
             _ => Ok(()),
         }

@@ -12,7 +12,7 @@ use failpoints::mark;
 use node::{
     fact::Fact,
     pd::fact,
-    region::{Peer, PeerId, Region, RegionId, Role},
+    region::{PeerId, Region, RegionId},
     store::fact::{raft, recovery, region},
 };
 use sorted_vector_map::SortedVectorMap;
@@ -126,14 +126,11 @@ impl Check<Store> for ForceLeaderCommits {
             }
             _ => {}
         }
-        for store in context.cuts().undeclared_losses() {
-            let is_lost_voter = |peer: &Peer| peer.store == *store && peer.role() != Role::Learner;
-            let has_voter_there = |region: &Arc<Region>| region.peers.iter().any(is_lost_voter);
-            self.waiting.retain(|leader, _| !self.regions.get(leader).is_some_and(has_voter_there));
-        }
         if self.waiting.is_empty() {
             return Ok(());
         }
+        let has_lost_voter = |region: &Arc<Region>| context.cuts().has_lost_voter(region);
+        self.waiting.retain(|leader, _| !self.regions.get(leader).is_some_and(has_lost_voter));
         let timeout_ns = context.knobs().map_or(0, |all| knobs::election_timeout(all).0);
         let bound_ns = BOUND_NS.max(BOUND_TIMEOUTS * timeout_ns);
         let Some(healed_ns) = context.health().healed_ns() else {
