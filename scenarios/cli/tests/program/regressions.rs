@@ -1,16 +1,87 @@
-//! Replays the store's regression plans. Each one found a bug, and must reach its triggers and pass with the fix.
+//! Replays the store's regression plans. Each one found a bug, and must reach its triggers and pass with the fix. If a
+//! defect brings the bug back, the plan must fail with it.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
-use crate::{QUIET, reenact, stdout, write};
+use serde_json::Value;
+
+use crate::{QUIET, read, reenact, stdout, write};
+
+/// A plan whose bug a defect brings back.
+struct Relapse {
+    plan: &'static str,
+    /// The key of plans that switches the defect on.
+    key: &'static str,
+    defect: &'static str,
+    /// The checker that must report the bug.
+    check: &'static str,
+}
+
+const fn historic(plan: &'static str, defect: &'static str, check: &'static str) -> Relapse {
+    Relapse { plan, key: "defects", defect, check }
+}
+
+const RELAPSES: &[Relapse] = &[
+    historic("batched-append-skips-entries", "raft-rs-unguarded", "no-panic"),
+    historic("campaign-before-the-log-is-durable", "raft-rs-489", "no-panic"),
+    historic("campaign-before-the-log-is-durable-long", "raft-rs-489", "no-panic"),
+    Relapse {
+        plan: "leader-with-a-hung-disk",
+        key: "test-defects",
+        defect: "hung-disks-lead",
+        check: "work-ends-in-time",
+    },
+    historic("leadership-transfer-during-a-snapshot", "raft-rs-unguarded", "no-panic"),
+    historic("learner-campaigns-after-a-restore", "raft-rs-unguarded", "columnar-peers-never-vote"),
+    historic("removed-leader-is-still-writing", "raft-rs-unguarded", "no-panic"),
+    historic("removed-leader-receives-an-acknowledgement", "raft-rs-unguarded", "no-panic"),
+    historic("repeated-read-index-stale-read", "etcd-20418", "linearizable"),
+    historic("repeated-read-index-stale-read-long", "etcd-20418", "linearizable"),
+    historic("repeated-read-index-two-leases", "etcd-20418", "one-lease"),
+    historic("repeated-read-index-two-leases-long", "etcd-20418", "one-lease"),
+    historic("sole-voter-leads-a-term-twice", "raft-rs-sole-voter", "log-matching"),
+    historic("sole-voter-leads-a-term-twice-long", "raft-rs-sole-voter", "log-matching"),
+    historic("split-repeats-a-vote", "split-repeats-vote", "votes-durable"),
+    historic("split-repeats-a-vote-long", "split-repeats-vote", "votes-durable"),
+];
+
+fn plans() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../regressions")
+}
 
 #[test]
 fn every_plan_reaches_its_bug_and_passes() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let plans = Path::new(env!("CARGO_MANIFEST_DIR")).join("../regressions");
+    let plans = plans();
     let text = stdout(&reenact(folder.path(), &["replay", "--present", &plans.to_string_lossy()]), 0);
     let count = fs::read_dir(plans).expect("the folder of regressions exists").count();
     assert!(count > 0 && text.matches("scenario: ").count() >= count, "{text}");
+}
+
+#[test]
+fn a_plan_fails_with_the_defect_that_brings_its_bug_back() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for Relapse { plan, key, defect, check } in RELAPSES {
+        let name = format!("{plan}.toml");
+        write(folder.path(), &name, &format!("{key} = ['{defect}']\n{}", read(&plans(), &name)));
+        let output = reenact(folder.path(), &["replay", "--present", "--json", &name]);
+        let json: Value = stdout(&output, 1).parse().expect("the output is JSON");
+        let runs = json["plans"][0]["runs"].as_array().expect("a list");
+        let fingerprints: Vec<_> = runs.iter().filter_map(|run| run["fingerprint"].as_str()).collect();
+        assert!(fingerprints.iter().any(|found| found.starts_with(&format!("{check}/"))), "{plan}: {fingerprints:?}");
+    }
+}
+
+#[test]
+fn every_plan_that_mentions_a_defect_is_replayed_with_it() {
+    for entry in fs::read_dir(plans()).expect("the folder of regressions exists") {
+        let name = entry.expect("the folder can be read").file_name().to_string_lossy().into_owned();
+        let is_listed = RELAPSES.iter().any(|relapse| name == format!("{}.toml", relapse.plan));
+        assert_eq!(read(&plans(), &name).contains("defect"), is_listed, "{name}: its comment and `RELAPSES` disagree");
+    }
 }
 
 #[test]
@@ -42,7 +113,7 @@ fn a_shrunk_failure_has_a_confirmed_cause_and_a_test_for_other_timings() {
     let text = run("shrink out/snapshot-gc-1-tikv-11746.toml -o kept.toml", 0);
     assert!(text.contains("cause (confirmed by experiment)"), "{text}");
 
-    let kept = crate::read(folder.path(), "kept.toml");
+    let kept = read(folder.path(), "kept.toml");
     write(folder.path(), "fixed.toml", &kept.replace("defects = [\"tikv-11746\"]\n", ""));
     let fixed = run("replay fixed.toml --present --json", 0);
     assert!(fixed.contains(r#""outcome":"ruled-out""#), "{fixed}");
