@@ -51,6 +51,7 @@ macro_rules! calls {
         #[deny(unreachable_patterns)]
         #[allow(non_upper_case_globals)]
         pub(super) fn dispatch(task: &mut Task) -> Result {
+            path_only::check_call(task)?;
             match task.number() {
                 $($name => $handler.answer(task),)*
                 $($($refused)|+ => refuse(task, $errno),)*
@@ -81,6 +82,7 @@ pub mod net;
 mod open_files;
 mod opens;
 mod overlays;
+mod path_only;
 mod permissions;
 mod polls;
 mod proc;
@@ -156,6 +158,8 @@ enum Tag {
     /// The call affects only the threads or the memory of its own process. `busy` ignores it when it decides whether
     /// the process is making progress.
     Local,
+    /// The first argument is a descriptor, and Linux refuses one that was opened with `O_PATH`; see `path_only`.
+    OpenFile,
 }
 
 /// An exclusive upper bound on system call numbers, for sizing tables that are indexed by them.

@@ -421,6 +421,8 @@ pub struct Kernel {
     pub has_write_errors: bool,
     /// Whether any program has opened a file with `O_DIRECT`. Until one does, the shim does not check for that flag.
     pub has_direct_files: bool,
+    /// The same for `O_PATH`.
+    pub has_path_descriptors: bool,
     /// The sync latency, and the calls at which the harness wants to run so that it can inject a fault.
     pub pace: pace::Pace,
 }
@@ -439,6 +441,7 @@ impl Kernel {
         costs: [Costs::NONE; HOSTS],
         has_write_errors: false,
         has_direct_files: false,
+        has_path_descriptors: false,
         pace: pace::Pace::NONE,
     };
 

@@ -68,6 +68,37 @@ fn direct_io_waits_for_a_stalled_disk() {
     folder.expect(system, &stall("300ms"), 0, Passed(1));
 }
 
+/// Writes a block back with the flags in its argument, and reports a long wait.
+const WRITEBACK: &str = r#"
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+int main(int count, char **all) {
+    for (int file = open("log", O_CREAT | O_RDWR, 0644);; usleep(100000)) {
+        time_t start = time(0);
+        if (pwrite(file, "x", 1, 0) != 1 || sync_file_range(file, 0, 0, atoi(all[1]))) return 1;
+        if (time(0) > start + 1) fputs("WAITED\n", stderr);
+    }
+}
+"#;
+
+#[test]
+fn sync_file_range_waits_for_a_stalled_disk_only_if_asked_to() {
+    let folder = built(("server.c", WRITEBACK), "cc", &[]);
+    let system = |flags: u32| {
+        format!(
+            "[node.db]\ncommand = 'exec /here/server {flags}'\nready = 'true'\n[run]\ntime = '4s'\nalarms = ['WAITED']"
+        )
+    };
+    let stall = "{ at = '500ms', do = 'stall', node = 'db', for = '3s' }";
+    let (write, wait) = (libc::SYNC_FILE_RANGE_WRITE, libc::SYNC_FILE_RANGE_WAIT_AFTER);
+    folder.expect(&system(write | wait), stall, 1, Fingerprint("no-alarms/"));
+    folder.expect(&system(write), stall, 0, Passed(1));
+}
+
 #[test]
 fn the_summary_names_a_refused_call() {
     let source = "long syscall(long, ...); int main(int count, char **all) { if (count > 1) syscall(425, 1, all); }";

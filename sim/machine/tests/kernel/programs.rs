@@ -2,6 +2,7 @@
 
 mod arguments;
 pub mod c;
+mod descriptors;
 mod devices;
 mod fifos;
 mod mappings;
@@ -41,6 +42,8 @@ const PROGRAMS: &[Row] = &[
     ("names", names),
     ("errors", errors),
     ("bad-arguments", arguments::bad_arguments),
+    ("path-descriptors", descriptors::path_only),
+    ("sync-ranges", descriptors::sync_ranges),
     ("write-flags", arguments::write_flags),
     ("utimes", arguments::utimes),
     ("fallocate", storage::reservations),

@@ -3,7 +3,7 @@
 //! The descriptors are real, so most of these calls go to the real kernel. The handlers update the shim's tables of
 //! sockets, epoll instances and timers, and wake the threads that may be waiting for the effect of the call.
 
-use super::{direct_io, net, polls, report_missing, timers};
+use super::{direct_io, net, path_only, polls, report_missing, timers};
 use crate::{kernel::net::Protocol, prelude::*};
 
 /// Closes the real descriptor, and removes it from the shim's tables. Wakes the threads that may be waiting for the
@@ -98,7 +98,7 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
             task.forward()
         }
         // Signal-driven I/O is not supported, and `syncs` uses the real `F_SETSIG` value for its own purposes.
-        F_SETOWN | F_SETSIG => Ok(0),
+        F_SETOWN | F_SETSIG => path_only::require_open_file(fd).map(|()| 0),
         _ => report_missing(task, ENOSYS),
     }
 }

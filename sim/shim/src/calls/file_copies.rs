@@ -3,12 +3,13 @@
 //! The real calls would move the data without the shim seeing it. So these handlers copy in chunks through the ordinary
 //! read and write handlers, which record each write for the disk model.
 
-use super::{nested_call, writes::partial_result};
+use super::{nested_call, path_only, writes::partial_result};
 use crate::prelude::*;
 
 /// Copies from a regular file to any descriptor through the read and write handlers, so that the simulation sees the
 /// data. Returns the number of bytes copied.
 pub fn sendfile(task: &mut Task, to: Fd, from: Fd, offset: Ptr<usize>, count: usize) -> Result {
+    path_only::require_open_file(from)?;
     if !real::fstat(from)?.is(S_IFREG) || real::status_flags(to)? & O_APPEND != 0 {
         return Err(EINVAL);
     }
@@ -26,6 +27,7 @@ pub fn copy_file_range(
     mut count: usize,
     _: Flags<0>,
 ) -> Result {
+    path_only::require_open_file(to)?;
     let source_stat = real::fstat(from)?;
     let target_stat = real::fstat(to)?;
     if source_stat.is(S_IFDIR) || target_stat.is(S_IFDIR) {

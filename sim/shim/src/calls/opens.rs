@@ -4,7 +4,7 @@
 //! permissions, generate the changing files in `/proc`, keep FIFOs from blocking, and record the creation or truncation
 //! of a file on the simulated disk.
 
-use super::{direct_io, directories::DiskEntry, net, overlays, permissions, proc, space, statfs, syncs};
+use super::{direct_io, directories::DiskEntry, net, overlays, path_only, permissions, proc, space, statfs, syncs};
 use crate::kernel::refusals::SANITIZER_OPTIONS;
 use crate::prelude::*;
 
@@ -19,6 +19,7 @@ pub fn creat(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result<Fd> {
 /// Opens a real file, after checking the simulated user's permissions. It generates the changing files in `/proc`, and
 /// records a creation or truncation for the disk model.
 pub fn openat(task: &mut Task, path: Path, flags: u32, mode: u32) -> Result<Fd> {
+    let flags = path_only::note_open(task, flags);
     if permissions::is_unprivileged(task) && flags & O_CREAT != 0 && path.stat(0).is_err() {
         permissions::check_entry_change(task, path)?;
     } else {

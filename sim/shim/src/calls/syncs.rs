@@ -8,6 +8,7 @@
 //! has seen. That value must be shared by duplicated descriptors, so it lives in the real kernel, in the `F_SETSIG`
 //! setting. The setting is otherwise unused, because nothing sends signals for asynchronous I/O here.
 
+use super::path_only;
 use crate::{kernel::record::Kind, prelude::*};
 
 /// A file's counter of failed syncs wraps from this value back to 1. The counter is stored with `F_SETSIG`, so it must
@@ -43,19 +44,35 @@ pub fn sync(task: &mut Task) -> Result<()> {
     Ok(())
 }
 
-/// Does nothing, because according to its man page, `sync_file_range` guarantees nothing after a power loss.
-pub fn sync_file_range(_: &mut Task, _: Fd, _: i64, _: i64, _: Flags<SYNC_FILE_RANGE_WRITE_AND_WAIT>) -> Result<()> {
-    Ok(())
+/// Waits and fails like a sync, if the flags ask for a wait. It makes nothing durable, because according to its man
+/// page, `sync_file_range` guarantees nothing after a power loss.
+pub fn sync_file_range(task: &mut Task, fd: Fd, offset: i64, length: i64, flags: u32) -> Result<()> {
+    const WRITE_THEN_WAIT: u32 = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
+
+    path_only::require_open_file(fd)?;
+    if flags & !SYNC_FILE_RANGE_WRITE_AND_WAIT != 0 || offset < 0 || length < 0 || offset.checked_add(length).is_none()
+    {
+        return Err(EINVAL);
+    }
+    let stat = real::fstat(fd)?;
+    if !stat.is(S_IFREG) && !stat.is(S_IFDIR) {
+        return Err(ESPIPE);
+    }
+    let waits = flags & !SYNC_FILE_RANGE_WRITE != 0;
+    if !waits || !record::is_on_disk(task, &stat) {
+        return Ok(());
+    }
+    let has_work = flags & WRITE_THEN_WAIT == WRITE_THEN_WAIT && task.files.is_dirty(stat.st_ino);
+    wait_for_writeback(task, fd, stat.st_ino, has_work)
 }
 
 /// Implements `fsync`, `fdatasync` and `syncfs`. On the simulated disk, it waits as long as the sync takes, and then
-/// either fails or records the sync. It fails if a fault is injected, or if `fd` has not yet reported an earlier failed
-/// sync of the file.
+/// either fails or records the sync.
 fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     let stat = real::fstat(fd)?;
     if !record::is_on_disk(task, &stat) {
         // A real sync would take real time, and means nothing for files outside the simulated disk.
-        if !stat.is(S_IFREG) && !stat.is(S_IFDIR) {
+        if scope != SyncScope::Disk && !stat.is(S_IFREG) && !stat.is(S_IFDIR) {
             return Err(EINVAL);
         }
         if has_slow_mounts(task) {
@@ -67,16 +84,8 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     let inode = stat.st_ino;
 
     // Syncing a clean file takes no time. After a crash, PostgreSQL syncs a thousand files that have not changed.
-    record::wait_for_sync(task, scope == SyncScope::Disk || task.files.is_dirty(inode));
-
-    if let Err(error) = record::apply_disk_faults(task, inode, Affected::Sync) {
-        count_failed_sync(task, inode, fd);
-        return Err(error);
-    }
-    if task.kernel.has_write_errors && last_seen_error(fd) != Ok(record::file_metadata(task, inode).errors as usize) {
-        mark_errors_seen(task, fd, inode);
-        return Err(EIO);
-    }
+    let has_work = scope == SyncScope::Disk || task.files.is_dirty(inode);
+    wait_for_writeback(task, fd, inode, has_work)?;
 
     task.files.set_dirty(inode, false);
     let (kind, fields) = match scope {
@@ -86,6 +95,21 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
         SyncScope::Disk => (Kind::SyncAll, record::NO_FIELDS),
     };
     record::push(task, kind, fields, &[]);
+    Ok(())
+}
+
+/// Waits for the simulated disk. Fails if a fault is injected, or if `fd` has not yet reported an earlier failed sync
+/// of the file.
+fn wait_for_writeback(task: &mut Task, fd: Fd, inode: u64, has_work: bool) -> Result<()> {
+    record::wait_for_sync(task, has_work);
+    if let Err(error) = record::apply_disk_faults(task, inode, Affected::Sync) {
+        count_failed_sync(task, inode, fd);
+        return Err(error);
+    }
+    if task.kernel.has_write_errors && last_seen_error(fd) != Ok(record::file_metadata(task, inode).errors as usize) {
+        mark_errors_seen(task, fd, inode);
+        return Err(EIO);
+    }
     Ok(())
 }
 

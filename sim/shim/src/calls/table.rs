@@ -110,7 +110,7 @@ calls! {
         __NR_setgroups => users::setgroups, Partly("it keeps 15 groups");
         __NR_chown => permissions::chown, Full;
         __NR_lchown => permissions::lchown, Full;
-        __NR_fchown => permissions::fchown, Full;
+        __NR_fchown => permissions::fchown, Full, OpenFile;
         __NR_fchownat => permissions::fchownat, Full;
         __NR_access => permissions::access, Full;
         __NR_faccessat => permissions::faccessat, Full;
@@ -171,7 +171,7 @@ calls! {
         __NR_dup3 => descriptors::dup3, Full;
         __NR_fcntl => descriptors::fcntl, Partly("no leases and no signals"), Fast, Query;
         __NR_flock => descriptors::flock, Full;
-        __NR_ioctl => descriptors::ioctl, Partly("no terminals, extents or flags of files");
+        __NR_ioctl => descriptors::ioctl, Partly("no terminals, extents or flags of files"), OpenFile;
         __NR_inotify_init => descriptors::inotify, Full;
         __NR_inotify_init1 => descriptors::inotify, Full;
         __NR_inotify_add_watch => descriptors::inotify, Full;
@@ -196,29 +196,30 @@ calls! {
         __NR_open => opens::open, Partly("no `O_TMPFILE`, and no new file behind a link");
         __NR_openat => opens::openat, Partly("no `O_TMPFILE`, and no new file behind a link"), Fast;
         __NR_creat => opens::creat, Partly("no new file behind a link");
-        __NR_read => reads::read, Full, Fast;
-        __NR_readv => reads::readv, Full, Fast;
-        __NR_pread64 => reads::pread64, Full, Fast;
-        __NR_preadv => reads::preadv, Full;
-        __NR_preadv2 => reads::preadv2, Partly("only `RWF_HIPRI`, `_DSYNC`, `_SYNC` and `_APPEND`");
-        __NR_write => writes::write, Full, Fast;
-        __NR_writev => writes::writev, Full, Fast;
-        __NR_pwrite64 => writes::pwrite64, Full, Fast;
-        __NR_pwritev => writes::pwritev, Full;
-        __NR_pwritev2 => writes::pwritev2, Partly("only `RWF_HIPRI`, `_DSYNC`, `_SYNC` and `_APPEND`");
+        __NR_read => reads::read, Full, Fast, OpenFile;
+        __NR_readv => reads::readv, Full, Fast, OpenFile;
+        __NR_pread64 => reads::pread64, Full, Fast, OpenFile;
+        __NR_preadv => reads::preadv, Full, OpenFile;
+        __NR_preadv2 => reads::preadv2, Partly("only `RWF_HIPRI`, `_DSYNC`, `_SYNC` and `_APPEND`"), OpenFile;
+        __NR_write => writes::write, Full, Fast, OpenFile;
+        __NR_writev => writes::writev, Full, Fast, OpenFile;
+        __NR_pwrite64 => writes::pwrite64, Full, Fast, OpenFile;
+        __NR_pwritev => writes::pwritev, Full, OpenFile;
+        __NR_pwritev2 => writes::pwritev2, Partly("only `RWF_HIPRI`, `_DSYNC`, `_SYNC` and `_APPEND`"), OpenFile;
         __NR_truncate => files::truncate, Full;
         __NR_ftruncate => files::ftruncate, Full;
-        __NR_fallocate => space::fallocate, Partly("no mode that moves bytes; a power loss keeps only the length");
-        __NR_fsync => syncs::fsync, Full, Fast;
-        __NR_fdatasync => syncs::fdatasync, Full, Fast;
-        __NR_syncfs => syncs::syncfs, Full;
+        __NR_fallocate => space::fallocate, Partly("no mode that moves bytes; a power loss keeps only the length"),
+            OpenFile;
+        __NR_fsync => syncs::fsync, Full, Fast, OpenFile;
+        __NR_fdatasync => syncs::fdatasync, Full, Fast, OpenFile;
+        __NR_syncfs => syncs::syncfs, Full, OpenFile;
         __NR_sync => syncs::sync, Full;
-        __NR_sync_file_range => syncs::sync_file_range, Full;
+        __NR_sync_file_range => syncs::sync_file_range, Partly("a wait covers the whole file");
         __NR_lseek => forward, Full, Fast;
         __NR_fadvise64 => forward, Full;
         __NR_readahead => forward, Full;
-        __NR_sendfile => file_copies::sendfile, Full;
-        __NR_copy_file_range => file_copies::copy_file_range, Full;
+        __NR_sendfile => file_copies::sendfile, Full, OpenFile;
+        __NR_copy_file_range => file_copies::copy_file_range, Full, OpenFile;
         __NR_io_setup => aio::io_setup, Full;
         __NR_io_destroy => aio::io_destroy, Full;
         __NR_io_submit => aio::io_submit, Partly("each operation ends within the call; no `IOCB_CMD_POLL`");
@@ -227,7 +228,7 @@ calls! {
         __NR_io_uring_setup => aio::io_uring_setup, Refused("ENOSYS", "programs then use other calls; the log says so");
 
         // Directories and file metadata.
-        __NR_getdents64 => directories::getdents64, Full, Fast;
+        __NR_getdents64 => directories::getdents64, Full, Fast, OpenFile;
         __NR_rename => directories::rename, Full;
         __NR_renameat => directories::renameat, Full;
         __NR_renameat2 => directories::renameat2, Partly("no `RENAME_WHITEOUT`");
@@ -243,7 +244,7 @@ calls! {
         __NR_symlink => directories::symlink, Full;
         __NR_symlinkat => directories::symlinkat, Full;
         __NR_chmod => files::chmod, Full;
-        __NR_fchmod => files::fchmod, Full;
+        __NR_fchmod => files::fchmod, Full, OpenFile;
         __NR_fchmodat => files::fchmodat, Full;
         __NR_utimensat => files::utimensat, Partly("reads do not change the time of access");
         __NR_utimes => files::utimes, Partly("reads do not change the time of access");
@@ -257,16 +258,16 @@ calls! {
         __NR_fstatfs => statfs::fstatfs, Partly("the sizes are fixed");
         __NR_getxattr => attributes::getxattr, Partly("only in clusters; no access control lists");
         __NR_lgetxattr => attributes::lgetxattr, Partly("only in clusters; no access control lists");
-        __NR_fgetxattr => attributes::fgetxattr, Partly("only in clusters; no access control lists");
+        __NR_fgetxattr => attributes::fgetxattr, Partly("only in clusters; no access control lists"), OpenFile;
         __NR_listxattr => attributes::listxattr, Partly("only in clusters; no access control lists");
         __NR_llistxattr => attributes::llistxattr, Partly("only in clusters; no access control lists");
-        __NR_flistxattr => attributes::flistxattr, Partly("only in clusters; no access control lists");
+        __NR_flistxattr => attributes::flistxattr, Partly("only in clusters; no access control lists"), OpenFile;
         __NR_setxattr => attributes::setxattr, Partly("only in clusters; no access control lists");
         __NR_lsetxattr => attributes::lsetxattr, Partly("only in clusters; no access control lists");
-        __NR_fsetxattr => attributes::fsetxattr, Partly("only in clusters; no access control lists");
+        __NR_fsetxattr => attributes::fsetxattr, Partly("only in clusters; no access control lists"), OpenFile;
         __NR_removexattr => attributes::removexattr, Partly("only in clusters; no access control lists");
         __NR_lremovexattr => attributes::lremovexattr, Partly("only in clusters; no access control lists");
-        __NR_fremovexattr => attributes::fremovexattr, Partly("only in clusters; no access control lists");
+        __NR_fremovexattr => attributes::fremovexattr, Partly("only in clusters; no access control lists"), OpenFile;
 
         // Sockets.
         __NR_socket => sockets::socket, Partly("Unix; in clusters also TCP, UDP and Netlink");
