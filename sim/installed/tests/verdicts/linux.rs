@@ -39,7 +39,7 @@ fn clocks_have_enough_jitter_for_an_entropy_source() {
 
 #[test]
 fn direct_io_checks_its_alignment() {
-    assert_succeeds(include_str!("direct.c"), &["write-address", "read-address", "parts", "fcntl"]);
+    assert_succeeds(include_str!("direct.c"), &["write-address", "read-address", "parts", "fcntl", "end", "empty"]);
 }
 
 /// Renews a lease of one second with a direct write.

@@ -43,6 +43,16 @@ pub fn set_status_flags(task: &mut Task, fd: Fd, flags: u32) -> Result {
     set(flags & !O_DIRECT | STAND_IN).or_else(|_| set(flags & !(O_DIRECT | STAND_IN)))
 }
 
+/// If `fd` uses direct I/O, checks a read's alignment and waits for the disk. As on ext4, neither applies to a read
+/// that is empty, or that starts at or beyond the end of the file.
+pub fn prepare_read(task: &mut Task, fd: Fd, stat: &Stat, offset: Option<usize>, buffers: Buffers) -> Result<()> {
+    if !is_direct(task, fd)? || buffers.length() == 0 || start(fd, offset)? as u64 >= stat.st_size {
+        return Ok(());
+    }
+    check_alignment(task, fd, offset, buffers)?;
+    wait_for_disk(task, fd, stat).map(drop)
+}
+
 /// If `fd` uses direct I/O, waits while a fault has stalled the disk. Returns whether time has passed.
 pub fn wait_for_disk(task: &mut Task, fd: Fd, stat: &Stat) -> Result<bool> {
     if !record::is_on_disk(task, stat) || !is_direct(task, fd)? {
@@ -54,20 +64,21 @@ pub fn wait_for_disk(task: &mut Task, fd: Fd, stat: &Stat) -> Result<bool> {
     Ok(task.now_ns() > began_ns)
 }
 
-/// Fails with `EINVAL` if `fd` uses direct I/O, and a read or write is misaligned. An `offset` of `None` means the
-/// descriptor's own offset.
+/// Fails with `EINVAL` if `fd` uses direct I/O, and a read or write is misaligned and not empty.
 pub fn check_alignment(task: &Task, fd: Fd, offset: Option<usize>, buffers: Buffers) -> Result<()> {
-    if !is_direct(task, fd)? {
+    if !is_direct(task, fd)? || buffers.length() == 0 {
         return Ok(());
     }
-    let offset = match offset {
-        Some(offset) => offset,
-        None => real::file_offset(fd)?,
-    };
+    let offset = start(fd, offset)?;
     let is_aligned = |number: usize| number.is_multiple_of(SECTOR_BYTES);
     let is_part_aligned = |part: Bytes| part.length == 0 || is_aligned(part.at.address() | part.length);
     let are_parts_aligned = buffers.parts().all(is_part_aligned);
     if is_aligned(offset | buffers.length()) && are_parts_aligned { Ok(()) } else { Err(EINVAL) }
+}
+
+/// Returns the offset of a transfer. `None` means the descriptor's own offset.
+fn start(fd: Fd, offset: Option<usize>) -> Result {
+    offset.map_or_else(|| real::file_offset(fd), Ok)
 }
 
 fn is_direct(task: &Task, fd: Fd) -> Result<bool> {

@@ -66,8 +66,7 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
         return result;
     }
 
-    direct_io::check_alignment(task, fd, offset, buffers)?;
-    direct_io::wait_for_disk(task, fd, &stat)?;
+    direct_io::prepare_read(task, fd, &stat, offset, buffers)?;
     let count = task.forward()?;
     if record::is_on_disk(task, &stat)
         && let Some(costs) = task.kernel.own_costs()

@@ -44,7 +44,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
     }
 
     let mut stat = real::fstat(fd)?;
-    if direct_io::wait_for_disk(task, fd, &stat)? {
+    if buffers.length() > 0 && direct_io::wait_for_disk(task, fd, &stat)? {
         stat = real::fstat(fd)?;
     }
     let count = write_by_file_type(task, fd, &stat, buffers, offset, flags)?;
