@@ -51,6 +51,7 @@ const PROGRAMS: &[Row] = &[
     ("net-boundaries", messages::boundaries),
     ("net-envelopes", messages::envelopes),
     ("net-option-effects", messages::option_effects),
+    ("net-dont-fragment", messages::dont_fragment),
     ("net-urgent", messages::urgent),
     ("net-wait-all", messages::wait_all),
     ("net-early-times", files::early_times),

@@ -137,6 +137,19 @@ fn has_event(socket: impl AsFd, event: PollFlags, waits: bool) -> io::Result<boo
     Ok(event::poll(&mut [PollFd::new(&socket, event)], timeout.as_ref())? == 1)
 }
 
+pub fn dont_fragment() -> io::Result<()> {
+    let name = (libc::SOL_IPV6, libc::IPV6_DONTFRAG);
+    let socket = UdpSocket::bind("[::1]:0")?;
+    show("default", raw::get(&socket, name, 4));
+    for value in [7, 0] {
+        show("set", raw::set(&socket, name, value));
+        show("get", raw::get(&socket, name, 4));
+        show("loopback", socket.send_to(&[0; 2000], socket.local_addr()?));
+    }
+    show("IPv4", raw::set(&UdpSocket::bind(ANY_PORT)?, name, 1));
+    Ok(())
+}
+
 pub fn urgent() -> io::Result<()> {
     for (is_inline, leading_bytes) in [(0, 0), (0, 20_000), (1, 3)] {
         let listener = TcpListener::bind(ANY_PORT)?;

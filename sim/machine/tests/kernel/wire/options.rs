@@ -34,6 +34,12 @@ fn use_options() -> io::Result<()> {
     raw::set_bytes(&socket, (SOL_SOCKET, libc::SO_BINDTODEVICE), b"lo")?;
     assert_eq!(errno(socket.send_to(b"x", "two:9")), Some(libc::ENETUNREACH));
 
+    let socket = UdpSocket::bind("[::]:0")?;
+    socket.send_to(&[0; 1453], "[fd00::2]:9")?;
+    raw::set(&socket, (libc::SOL_IPV6, libc::IPV6_DONTFRAG), 1)?;
+    socket.send_to(&[0; 1452], "[fd00::2]:9")?;
+    assert_eq!(errno(socket.send_to(&[0; 1453], "[fd00::2]:9")), Some(libc::EMSGSIZE));
+
     let listener = TcpListener::bind("0.0.0.0:7")?;
     raw::set_bytes(&listener, (SOL_SOCKET, libc::SO_BINDTODEVICE), b"eth0")?;
     assert_eq!(errno(TcpStream::connect("127.0.0.1:7")), Some(libc::ECONNREFUSED));

@@ -16,7 +16,7 @@ pub type OptionName = (u32, u32);
 #[rustfmt::skip]
 const BOOLEAN_OPTIONS: &[OptionName] = &[
     (SOL_SOCKET, SO_DEBUG), (SOL_SOCKET, SO_DONTROUTE), (SOL_SOCKET, SO_BROADCAST), (SOL_SOCKET, SO_KEEPALIVE),
-    (SOL_SOCKET, SO_OOBINLINE), (SOL_TCP, TCP_NODELAY), (SOL_TCP, TCP_CORK),
+    (SOL_SOCKET, SO_OOBINLINE), (SOL_TCP, TCP_NODELAY), (SOL_TCP, TCP_CORK), (SOL_IPV6, IPV6_DONTFRAG),
 ];
 
 /// The socket options that are stored as an integer, grouped by level, each with its default value.

@@ -99,8 +99,10 @@ pub fn check_size(socket: &Socket, ip: u128, envelope: Envelope, length: usize) 
     let is_remote = !is_loopback(ip) && host_of(ip, socket.host) != Some(socket.host);
     let needs_fragments = |bytes: usize| is_remote && bytes > packet_bytes;
     let mode = options::integer_option(socket, discovery).unwrap_or(0) as u32;
+    let forbids_fragments = matches!(mode, IP_PMTUDISC_DO | IP_PMTUDISC_PROBE)
+        || (!is_v4(ip) && options::is_enabled(socket, (SOL_IPV6, IPV6_DONTFRAG)));
     match usize::from(envelope.segment_bytes) {
-        0 if needs_fragments(length) && matches!(mode, IP_PMTUDISC_DO | IP_PMTUDISC_PROBE) => Err(EMSGSIZE),
+        0 if needs_fragments(length) && forbids_fragments => Err(EMSGSIZE),
         segment @ 1.. if needs_fragments(segment.min(length)) || length > segment * UDP_MAX_SEGMENTS => Err(EINVAL),
         _ => Ok(()),
     }
