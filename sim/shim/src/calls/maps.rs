@@ -340,14 +340,23 @@ fn record_changed_pages(task: &mut Task, mapping: Mapping) {
 
 /// Forwards `madvise`. Some kinds of advice drop page table entries or punch a hole, which would hide a change. So any
 /// mapped file pages in the range are first marked for comparison with their shadow copy.
+///
+/// The result must not depend on the host. So advice that only newer kernels have, such as `MADV_GUARD_INSTALL`, fails
+/// everywhere, and programs fall back as they do on Linux 6.1.
 pub fn madvise(task: &mut Task, range: Bytes, advice: u32) -> Result {
     note_changes_in_memory_range(task, range);
-    if advice == MADV_FREE {
+    // SAFETY: the range is the program's, and no substitute below changes more memory than the program's own advice.
+    let advise = |advice: u32| unsafe { sys!(__NR_madvise, range.at, range.length, advice) };
+    match advice {
         // The host would zero the pages whenever it runs short of memory.
-        // SAFETY: `MADV_COLD` does not change the contents of memory.
-        return unsafe { sys!(__NR_madvise, range.at, range.length, MADV_COLD) };
+        MADV_FREE => advise(MADV_COLD),
+        // The host may lack KSM or transparent huge pages. These are only hints, so a valid range is enough.
+        MADV_MERGEABLE..=MADV_NOHUGEPAGE => task.forward().or_else(|_| advise(MADV_NORMAL)),
+        // The machine locks no memory, and Linux has this only since 5.18.
+        MADV_DONTNEED_LOCKED => advise(MADV_DONTNEED),
+        ..MADV_DONTNEED_LOCKED => task.forward(),
+        _ => Err(EINVAL),
     }
-    task.forward()
 }
 
 /// Tells the harness that all file pages that are mapped in a range of this process's memory may have changed.

@@ -154,7 +154,7 @@ calls! {
         __NR_shmget => forward, Full;
         __NR_shmctl => system::shmctl, Partly("all times are zero");
         __NR_brk => forward, Full, Local;
-        __NR_madvise => maps::madvise, Full, Local;
+        __NR_madvise => maps::madvise, Partly("no `MADV_COLLAPSE`, and no advice that Linux 6.1 lacks"), Local;
         __NR_mlock => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_mlock2 => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_munlock => ignore, Partly("the machine has no swap, so it locks nothing");

@@ -26,6 +26,7 @@ use crate::{net::Stage, programs::c, raw};
 
 pub const CHECKS: &[Row] = &[
     ("host-values", values_are_synthetic),
+    ("host-advice", memory_advice_does_not_depend_on_the_host),
     ("host-inodes", late_inodes_are_synthetic),
     ("host-space", a_short_peak_exceeds_the_limit),
 ];
@@ -33,6 +34,7 @@ pub const PROGRAMS: &[Program] = &[
     ("values-sockets", sockets),
     ("values-renames", renames),
     ("values-children", children),
+    ("values-advice", advice),
     ("values-inodes", inodes),
     ("values-peak", peak),
 ];
@@ -43,6 +45,23 @@ fn values_are_synthetic(stage: &mut Stage, [host, _]: [HostId; 2]) {
     assert_eq!(stage.run(host, "values-sockets"), sockets);
     assert_eq!(stage.run(host, "values-renames"), "100000004 100000004\n");
     assert_eq!(stage.run(host, "values-children"), "0 0\n");
+}
+
+fn memory_advice_does_not_depend_on_the_host(stage: &mut Stage, [host, _]: [HostId; 2]) {
+    assert_eq!(stage.run(host, "values-advice"), "0 0 0 EINVAL EINVAL EINVAL\n");
+}
+
+fn advice() -> io::Result<()> {
+    const MADV_GUARD_INSTALL: i32 = 102;
+    const MADV_GUARD_REMOVE: i32 = 103;
+    let accepted = [libc::MADV_MERGEABLE, libc::MADV_HUGEPAGE, libc::MADV_DONTNEED_LOCKED];
+    let refused = [libc::MADV_COLLAPSE, MADV_GUARD_INSTALL, MADV_GUARD_REMOVE];
+    // SAFETY: the kernel chooses the place.
+    let page = unsafe { libc::mmap(ptr::null_mut(), 4096, libc::PROT_READ, libc::MAP_PRIVATE | libc::MAP_ANON, -1, 0) };
+    // SAFETY: nothing else uses the page.
+    let advise = |advice| c::show(c::checked(unsafe { libc::madvise(page, 4096, advice) }.into()));
+    println!("{}", accepted.into_iter().chain(refused).map(advise).collect::<Vec<_>>().join(" "));
+    Ok(())
 }
 
 fn sockets() -> io::Result<()> {
