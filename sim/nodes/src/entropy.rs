@@ -261,9 +261,16 @@ refuse! {
     fn fstatat64(dir: c_int, path: Path, out: Any, flags: c_int) -> c_int { path, true, FILES => -1 }
     fn statfs(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
     fn statvfs(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
+    fn statfs64(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
+    fn statvfs64(path: Path, out: Any) -> c_int { path, true, FILES => -1 }
     fn access(path: Path, mode: c_int) -> c_int { path, true, FILES => -1 }
     fn faccessat(dir: c_int, path: Path, mode: c_int, flags: c_int) -> c_int { path, true, FILES => -1 }
     fn readlink(path: Path, out: Any, len: usize) -> isize { path, true, FILES => -1 }
+    fn readlinkat(dir: c_int, path: Path, out: Any, len: usize) -> isize { path, true, FILES => -1 }
+    fn getxattr(path: Path, name: Path, out: Any, len: usize) -> isize { path, true, FILES => -1 }
+    fn lgetxattr(path: Path, name: Path, out: Any, len: usize) -> isize { path, true, FILES => -1 }
+    fn listxattr(path: Path, out: Any, len: usize) -> isize { path, true, FILES => -1 }
+    fn llistxattr(path: Path, out: Any, len: usize) -> isize { path, true, FILES => -1 }
     fn realpath(path: Path, out: Any) -> Any {
         // Before glibc 2.36, `dlsym` finds a version that cannot allocate its result.
         path, true, FILES => ptr::null_mut(), unless (out.is_null() && !refuses("realpath", unsafe { text(path) }, true, FILES))
@@ -278,6 +285,9 @@ refuse! {
     fn mkdir(path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
     fn mkdirat(dir: c_int, path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
     fn mkfifo(path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn mkfifoat(dir: c_int, path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn mknod(path: Path, mode: mode_t, device: u64) -> c_int { path, false, FILES => -1 }
+    fn mknodat(dir: c_int, path: Path, mode: mode_t, device: u64) -> c_int { path, false, FILES => -1 }
     fn rmdir(path: Path) -> c_int { path, false, FILES => -1 }
     fn remove(path: Path) -> c_int { path, false, FILES => -1 }
     fn unlink(path: Path) -> c_int { path, false, FILES => -1 }
@@ -290,10 +300,22 @@ refuse! {
     fn symlink(from: Path, to: Path) -> c_int { to, false, FILES => -1 }
     fn symlinkat(from: Path, dir: c_int, to: Path) -> c_int { to, false, FILES => -1 }
     fn truncate(path: Path, len: i64) -> c_int { path, false, FILES => -1 }
+    fn truncate64(path: Path, len: i64) -> c_int { path, false, FILES => -1 }
     fn chmod(path: Path, mode: mode_t) -> c_int { path, false, FILES => -1 }
+    fn fchmodat(dir: c_int, path: Path, mode: mode_t, flags: c_int) -> c_int { path, false, FILES => -1 }
     fn chown(path: Path, user: c_uint, group: c_uint) -> c_int { path, false, FILES => -1 }
+    fn lchown(path: Path, user: c_uint, group: c_uint) -> c_int { path, false, FILES => -1 }
+    fn fchownat(dir: c_int, path: Path, user: c_uint, group: c_uint, flags: c_int) -> c_int { path, false, FILES => -1 }
+    fn setxattr(path: Path, name: Path, value: Any, len: usize, flags: c_int) -> c_int { path, false, FILES => -1 }
+    fn lsetxattr(path: Path, name: Path, value: Any, len: usize, flags: c_int) -> c_int { path, false, FILES => -1 }
+    fn removexattr(path: Path, name: Path) -> c_int { path, false, FILES => -1 }
+    fn lremovexattr(path: Path, name: Path) -> c_int { path, false, FILES => -1 }
+    fn utime(path: Path, times: Any) -> c_int { path, false, FILES => -1 }
+    fn utimes(path: Path, times: Any) -> c_int { path, false, FILES => -1 }
+    fn lutimes(path: Path, times: Any) -> c_int { path, false, FILES => -1 }
     fn utimensat(dir: c_int, path: Path, times: Any, flags: c_int) -> c_int { path, false, FILES => -1 }
     fn chdir(path: Path) -> c_int { path, false, FILES => -1 }
+    fn chroot(path: Path) -> c_int { path, false, FILES => -1 }
     fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int { NO_PATH, false, SOCKETS => -1 }
     fn epoll_create1(flags: c_int) -> c_int { NO_PATH, false, SOCKETS => -1 }
     fn getifaddrs(out: Any) -> c_int { NO_PATH, false, SOCKETS => -1 }

@@ -38,13 +38,15 @@ type Call = fn() -> Option<io::ErrorKind>;
 
 #[test]
 fn files_are_refused() {
-    let calls: [(&str, Call); 7] = [
+    let calls: [(&str, Call); 9] = [
         ("open", || kind(fs::read("/etc/hostname"))),
         ("open", || kind(fs::write("/tmp/sim-must-not-write-this", "x"))),
         ("opendir", || kind(fs::read_dir("/"))),
         ("statx", || kind(fs::metadata("/"))),
         ("mkdir", || kind(fs::create_dir("/tmp/sim-must-not-create-this"))),
         ("unlink", || kind(fs::remove_file("/tmp/sim-has-no-such-file"))),
+        ("lchown", || kind(std::os::unix::fs::lchown("/tmp/sim-has-no-such-file", None, None))),
+        ("chroot", || kind(std::os::unix::fs::chroot("/tmp/sim-has-no-such-file"))),
         ("rename", || kind(fs::rename("/tmp/sim-has-no-such-file", "/tmp/sim-must-not-create-this"))),
     ];
     for (name, call) in calls {
