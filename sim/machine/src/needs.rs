@@ -5,6 +5,8 @@
 
 #![allow(unsafe_code, reason = "code runs between `fork` and `execve`, and rustix lacks some calls")]
 
+pub mod optional;
+
 use std::{
     fs, io,
     os::unix::process::CommandExt as _,
@@ -130,6 +132,10 @@ pub fn differences() -> Vec<String> {
         warnings.push(format!("the processor lacks {names}; in a virtual machine, choose the model `host` for it"));
     }
 
+    for optional::Feature { calls, source, .. } in optional::FEATURES.iter().filter(|it| !it.is_available()) {
+        warnings.push(format!("programs cannot use {calls}; that needs {source}, and no sandbox that forbids it"));
+    }
+
     if let Some(limit) = process::getrlimit(Resource::Nofile).maximum
         && limit < RECOMMENDED_OPEN_FILES
     {
@@ -146,17 +152,20 @@ pub fn differences() -> Vec<String> {
 /// Tries the kernel features `NEEDS[..=last]` in a new child process, and returns the first error. The earlier probes
 /// are repeated because each probe may rely on their effects.
 fn run_probes_through(last: usize) -> io::Result<()> {
+    run_in_child(move || NEEDS[..=last].iter().try_for_each(|need| (need.probe)()))
+}
+
+/// Runs a probe of this module in a new child process.
+fn run_in_child(probe: impl Fn() -> io::Result<()> + Send + Sync + 'static) -> io::Result<()> {
     // The command is never executed, because the hook either exits or fails.
     let mut command = Command::new("/");
-    let run_probes = move || {
-        for need in &NEEDS[..=last] {
-            (need.probe)()?;
-        }
+    let run_probe = move || {
+        probe()?;
         // SAFETY: this is the forked child, which has nothing to clean up.
         unsafe { libc::_exit(0) }
     };
     // SAFETY: the probes only make system calls and do not allocate, so they can run after `fork`.
-    let status = unsafe { command.pre_exec(run_probes) }.stdin(Stdio::null()).status()?;
+    let status = unsafe { command.pre_exec(run_probe) }.stdin(Stdio::null()).status()?;
     // Some seccomp filters kill the process instead of returning an error.
     if status.success() { Ok(()) } else { Err(io::Error::other(format!("the process ends with {status}"))) }
 }

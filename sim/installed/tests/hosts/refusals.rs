@@ -10,6 +10,14 @@ fn doctor_accepts_a_computer_with_a_masked_proc() {
 }
 
 #[test]
+fn doctor_accepts_a_host_without_an_optional_call_and_names_it() {
+    let place = Place::new();
+    let mut command = Command::new(place.compile("refuse"));
+    command.arg(libc::SYS_kcmp.to_string()).arg(place.program()).arg("doctor").current_dir(place.work());
+    assert_contains(&succeed(&mut command), &["CONFIG_KCMP", "This host can run system files."]);
+}
+
+#[test]
 fn doctor_and_run_name_the_refused_call_and_the_same_remedy() {
     let place = Place::new();
     let refuse = place.compile("refuse");

@@ -1,6 +1,8 @@
 //! Tests behaviour of Linux that ordinary servers rely on: clocks with jitter, direct I/O, rare calls, several CPUs and
 //! sanitizers.
 
+use machine::needs::optional::URGENT_DATA;
+
 use crate::{
     compilers::built,
     folder::Folder,
@@ -29,7 +31,18 @@ fn assert_succeeds(source: &str, arguments: &[&str]) {
 
 #[test]
 fn rare_calls_behave_as_on_linux() {
-    assert_succeeds(include_str!("probe.c"), &["futex", "peek", "signal", "urgent", "unread", "timer", "chown"]);
+    assert_succeeds(include_str!("probe.c"), &["futex", "peek", "signal", "timer", "chown"]);
+}
+
+#[test]
+fn urgent_data_stops_a_read_or_is_refused_on_a_host_that_lacks_it() {
+    let source = include_str!("probe.c");
+    if URGENT_DATA.is_available() {
+        assert_succeeds(source, &["urgent", "unread"]);
+    } else {
+        let folder = built(("server.c", source), "cc", &[]);
+        folder.expect(&succeeding("/here/server no-urgent"), "", 0, Gap(&["refused", "MSG_OOB"]));
+    }
 }
 
 #[test]

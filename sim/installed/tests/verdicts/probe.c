@@ -46,6 +46,7 @@ int main(int argc, char **argv) {
     if (bind(listener, (void *)&address, size) || getsockname(listener, (void *)&address, &size)) return 2;
     if (listen(listener, 1) || connect(out, (void *)&address, size)) return 2;
     int in = accept(listener, 0, 0);
+    if (IS("no-urgent")) return send(out, "abc", 3, MSG_OOB) != -1 || errno != EOPNOTSUPP; /* The host lacks it. */
     if (IS("urgent") || IS("unread")) { /* MSG_WAITALL and FIONREAD stop at the urgent mark. */
         send(out, "abc", 3, MSG_OOB), send(out, "de", 2, 0), usleep(100000);
         return IS("urgent") ? recv(in, bytes, 4, MSG_WAITALL) != 2 : (ioctl(in, FIONREAD, &number), number != 2);

@@ -20,6 +20,7 @@ use std::{
 use machine::{
     self, BootOptions, Program, Role,
     cluster::{Cluster, Happened, HostId},
+    needs::optional::URGENT_DATA,
 };
 use rustix::{
     event::{self, PollFd, PollFlags, epoll},
@@ -85,7 +86,13 @@ pub fn run(name: &str) -> bool {
 /// The answer of the real kernel, and those of the machine with so many seeds.
 pub fn answers(name: &str, seeds: u64) -> (String, Vec<String>) {
     let run = |job: String| machine::run_isolated(&job, &[]).unwrap_or_else(|error| error.to_string());
-    (run(format!("net real {name}")), (0..seeds).map(|seed| run(format!("net {seed} {name}"))).collect())
+    let expected = if name == "net-urgent" && !URGENT_DATA.is_available() {
+        println!("{name}: the host lacks {}, so the machine must refuse {}", URGENT_DATA.source, URGENT_DATA.calls);
+        messages::URGENT_REFUSED.to_owned()
+    } else {
+        run(format!("net real {name}"))
+    };
+    (expected, (0..seeds).map(|seed| run(format!("net {seed} {name}"))).collect())
 }
 
 /// Runs a program in an isolated process.

@@ -128,7 +128,12 @@ pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Resul
             Some(count) => argument.store(count as i32).map(|()| 0),
             None => task.forward(),
         },
-        SIOCATMARK | FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
+        // The host's Unix sockets may lack this request.
+        SIOCATMARK => match net::find(task, fd).filter(|socket| socket.model(task).protocol == Protocol::Stream) {
+            Some(socket) => argument.store(net::urgent::is_at_mark(socket).into()).map(|()| 0),
+            None => task.forward(),
+        },
+        FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
         // This asks for a signal when the descriptor is ready. nginx requests that, but does not use it.
         FIOASYNC => Ok(0),
         // No descriptor is a terminal.

@@ -17,13 +17,20 @@ pub struct Refusals {
     is_refused: [bool; CALLS_MAX],
     /// Whether a program used `O_TMPFILE`.
     pub has_unnamed_files: bool,
+    /// Whether a program sent with `MSG_OOB` on a host that cannot carry it.
+    pub has_urgent_data: bool,
     /// Whether a program read [`SANITIZER_OPTIONS`].
     pub has_leak_check: bool,
 }
 
 impl Refusals {
     /// The state at the start of a run.
-    pub const NONE: Self = Self { is_refused: [false; CALLS_MAX], has_unnamed_files: false, has_leak_check: false };
+    pub const NONE: Self = Self {
+        is_refused: [false; CALLS_MAX],
+        has_unnamed_files: false,
+        has_urgent_data: false,
+        has_leak_check: false,
+    };
 
     pub(crate) fn add_call(&mut self, number: usize) {
         if let Some(is_refused) = self.is_refused.get_mut(number) {
@@ -34,6 +41,6 @@ impl Refusals {
     /// Returns the names of the refused calls and flags.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         let calls = (0..CALLS_MAX).filter(|number| self.is_refused[*number]).map(call::name);
-        calls.chain(self.has_unnamed_files.then_some("O_TMPFILE"))
+        calls.chain(self.has_unnamed_files.then_some("O_TMPFILE")).chain(self.has_urgent_data.then_some("MSG_OOB"))
     }
 }

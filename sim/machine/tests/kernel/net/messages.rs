@@ -150,12 +150,17 @@ pub fn dont_fragment() -> io::Result<()> {
     Ok(())
 }
 
+/// The output of [`urgent`] on a machine whose host cannot carry urgent data.
+pub const URGENT_REFUSED: &str =
+    "no mark: false\ntoo early: error Some(22)\nfailed: Operation not supported (os error 95)\n";
+
 pub fn urgent() -> io::Result<()> {
     for (is_inline, leading_bytes) in [(0, 0), (0, 20_000), (1, 3)] {
         let listener = TcpListener::bind(ANY_PORT)?;
         raw::set(&listener, (SOL_SOCKET, libc::SO_OOBINLINE), is_inline)?;
         let mut client = TcpStream::connect(listener.local_addr()?)?;
         let (mut server, _) = listener.accept()?;
+        show("no mark", raw::is_at_mark(&server));
         show("too early", raw::receive(&server, 2, libc::MSG_OOB));
         net::send(&client, &[vec![0; leading_bytes], vec![7]].concat(), SendFlags::OOB)?;
         client.write_all(&[8, 9])?;

@@ -7,9 +7,10 @@ use super::{NetSocket, Received, options, streams};
 use crate::{kernel::net::State, prelude::*};
 
 /// Sends the program's buffers, and makes the last byte that was sent urgent. Fails with `EOPNOTSUPP` if the host's
-/// Unix sockets lack `MSG_OOB`.
+/// Unix sockets lack `MSG_OOB`, and notes that for the summary.
 pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result {
     if real::receive_into(socket.fd, Buffers::One(Bytes::ZERO), MSG_OOB | MSG_PEEK | MSG_DONTWAIT) == Err(EOPNOTSUPP) {
+        task.schedule().refusals.has_urgent_data = true;
         return Err(EOPNOTSUPP);
     }
     let sent = streams::send(task, socket, buffers, flags)?;
@@ -53,7 +54,7 @@ pub fn prepare_read(task: &mut Task, socket: NetSocket) -> Result<()> {
 }
 
 /// Whether the next byte of the stream is the urgent one.
-pub(super) fn is_at_mark(socket: NetSocket) -> bool {
+pub fn is_at_mark(socket: NetSocket) -> bool {
     // SAFETY: the call writes one `int`.
     let answer = unsafe { real::call_with_output::<i32>(|out| sys!(__NR_ioctl, socket.fd, SIOCATMARK, out)) };
     answer == Ok(1)
