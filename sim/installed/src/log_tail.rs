@@ -16,6 +16,7 @@ mod cases;
 mod classify;
 mod crash_report;
 mod files;
+mod json_facts;
 mod threads;
 
 use std::collections::VecDeque;
@@ -28,6 +29,7 @@ pub use self::{
     classify::{is_setup_mistake, may_be_setup_mistake, reports_error, suggests_root_problem},
     crash_report::{CrashReport, CrashReportParser, names_network_error},
     files::file_clause,
+    json_facts::JsonFact,
     threads::{ThreadFailure, ThreadFailureParser},
 };
 

@@ -42,6 +42,7 @@ mod image;
 mod inputs;
 mod isolation;
 mod jobs;
+mod json_facts;
 mod kernels;
 mod known;
 mod lags;

@@ -29,7 +29,7 @@ use crate::{
         excuse::{ExcuseReason, Excused},
         frozen::{self, FrozenText},
     },
-    log_tail::{self, CrashReport, CrashReportParser, LogTail, ThreadFailure, ThreadFailureParser, display_line},
+    log_tail::{self, CrashReport, CrashReportParser, JsonFact, LogTail, ThreadFailure, ThreadFailureParser, display_line},
     run::state::{BACKGROUND_POLL_INTERVAL, Phase, RunState, Stop, fail},
     runners::clean_output_line,
     spec::terms::Notice,
@@ -103,13 +103,24 @@ impl Logs {
         *self.bytes.entry(host).or_default() += line.len() + 1;
         let pending_bytes = 0;
         self.check_space(run, host, pending_bytes)?;
+        self.record_line(run, host, line, at_ns)
+    }
+
+    fn record_line(&mut self, run: &mut RunState<'_>, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
         if line.trim().is_empty() || run.obligations.note_if_hidden_fact(line, &run.mask) {
             return Ok(());
         }
 
         let alarm = run.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
-        if run.record_if_fact(host, at_ns, line) && alarm.is_none() {
-            return Ok(());
+        if let Some(JsonFact { unfinished, name, fields }) = JsonFact::find(line, &run.system.facts) {
+            if !unfinished.is_empty() {
+                self.record_line(run, host, unfinished, at_ns)?;
+                return self.record_line(run, host, &line[unfinished.len()..], at_ns);
+            }
+            run.record_if_listed(host, at_ns, name, &fields.into());
+            if alarm.is_none() {
+                return Ok(());
+            }
         }
         run.event_feed.add_log_line(host, at_ns, line);
         failpoints::check_return_is_supported(run, host, line)?;

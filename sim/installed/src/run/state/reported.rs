@@ -15,26 +15,9 @@ use crate::{
     spec::{Installed, obligations::ObligationKind},
 };
 
-/// The keys under which the crate `reenact` and logging libraries put a line's message.
-const MESSAGE_KEYS: [&str; 3] = ["reenact-fact", "message", "msg"];
-
 const STORY_EVENTS_MAX: usize = 5;
 
 impl RunState<'_> {
-    /// Records a log line as an event if it is JSON, and `facts` lists its message. Returns whether it did.
-    pub fn record_if_fact(&mut self, host: usize, at_ns: u64, line: &str) -> bool {
-        if self.system.facts.is_empty() || !line.starts_with('{') {
-            return false;
-        }
-        let Ok(Value::Object(mut fields)) = line.parse() else { return false };
-        // `tracing` nests the fields of an event.
-        if let Some(Value::Object(nested)) = fields.remove("fields") {
-            fields = nested;
-        }
-        let Some(Value::String(name)) = MESSAGE_KEYS.iter().find_map(|key| fields.remove(*key)) else { return false };
-        self.record_if_listed(host, at_ns, &name, &Value::Object(fields))
-    }
-
     /// Records an event if `facts` lists it. Returns whether it did.
     pub fn record_if_listed(&mut self, host: usize, at_ns: u64, name: &str, fields: &Value) -> bool {
         let Some(index) = self.system.facts.iter().position(|fact| fact == name) else { return false };
