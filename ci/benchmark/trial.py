@@ -103,7 +103,7 @@ class Trial:
         directory = self.prepare()
         self.reenact("init", system, directory=directory)
         file = directory / f"{system}.toml"
-        # The benchmark searches for bugs that the shipped files accept, and on all disk models.
+        # The benchmark searches for bugs that the shipped files name, and on all disk models.
         text = re.sub(r"(?ms)^known = \[.*?\]$\n", "", file.read_text())
         file.write_text(text.replace('\ndisk = "ext4"\n', '\ndisk = ["ext4", "ext4", "rough", "posix"]\n'))
         return file

@@ -138,18 +138,28 @@ impl System {
 }
 
 #[test]
+fn no_built_in_file_accepts_a_failure() {
+    for file in files_of("systems").into_iter().filter(|file| file.extension().is_some_and(|it| it == "toml")) {
+        let text = fs::read_to_string(&file).expect("the file is text");
+        let Some((_, list)) = text.split_once("\nknown = ") else { continue };
+        let mut entries = list.lines().skip(1).take_while(|line| *line != "]");
+        let is_hint = |entry: &str| entry.starts_with("  { resembles = ") && !entry.contains(" failure = ");
+        assert!(list.starts_with("[\n") && entries.all(is_hint), "{}: use only `resembles`", file.display());
+    }
+}
+
+#[test]
 fn no_known_failure_switches_off_a_check() {
     // An entry without a cause names a checker or one of its rules.
     const CHECKS: [&str; 9] =
         ["acknowledged", "lost-", "-agree", "copies-differ", "log/", "lease/", "invariants/", "no-alarms", "\"*\""];
-    for file in ["systems", "systems/safe"].into_iter().flat_map(files_of) {
+    for file in files_of("systems/safe") {
         let text = fs::read_to_string(&file).expect("the file is text");
         let entries = text.split("\nknown = [").skip(1).map(|rest| rest.split("]\n").next().unwrap_or(rest));
         for line in entries.flat_map(str::lines) {
-            // Hints accept nothing, and an aimed fault is a cause.
-            let accepted = line.split("resembles = ").next().unwrap_or(line);
+            // An aimed fault is a cause.
             let has_aimed_fault = |entry: &&str| entry.contains(" when caused by ") && entry.contains(" at ");
-            let entries: String = accepted.split_inclusive('"').filter(|entry| !has_aimed_fault(entry)).collect();
+            let entries: String = line.split_inclusive('"').filter(|entry| !has_aimed_fault(entry)).collect();
             assert!(!CHECKS.iter().any(|check| entries.contains(check)), "{}: name a cause: {entries}", file.display());
         }
     }

@@ -2,8 +2,9 @@
 """Applies configurations of this directory to a system file, in place: apply.py SYSTEM.toml CONFIGURATION.toml...
 
 The shipped system files find the bugs of FINDINGS.md. A configuration leaves out what those bugs need, so that its runs
-must pass without a broad entry in `known`, which would switch off a whole check. The tests and the nightly campaigns
-use the same configurations. `NAME.toml` and `NAME.SUBJECT.toml` are those of the system NAME.
+must pass without a broad entry in `known`, which would switch off a whole check. It accepts the bugs that it cannot
+avoid. The tests and the nightly campaigns use the same configurations. `NAME.toml` and `NAME.SUBJECT.toml` are those
+of the system NAME.
 
 A key of a configuration replaces that of the system file. `$ORIGINAL` stands for the replaced text in a text, and for
 the replaced items as the first item of a list. The list `remove` names tables to leave out. It needs Python 3.11.
