@@ -110,8 +110,8 @@ pub struct Runner {
     /// Whether the runner always reports the cases that it runs. Otherwise, they are known only if it loaded one of
     /// Reenact's plugins.
     always_reports: bool,
-    /// Whether the reports alone decide the result, which is the case if the user names them with `results`. A retried
-    /// case or an incomplete report then counts as a failure, even with exit status 0.
+    /// Whether the reports alone decide the result, which is the case if the user names them with `results`. An
+    /// incomplete report then counts as a failure, even with exit status 0.
     ignores_status: bool,
     /// Whether its test programs write TAP to a pipe or a file, where only the shim sees each result arrive.
     has_tap_writes: bool,

@@ -13,10 +13,6 @@ pub const TEST_CHECKER: &str = "test-passes";
 /// The entry of `known` that accepts every failed case that experiments show to be a timing assumption.
 pub const TIMING_ASSUMPTIONS: &str = "timing assumptions";
 
-/// The kind of [`Term`](crate::evidence::Term) with which a run reports that a test case failed, but was tolerated
-/// because it passed on a retry. The case's name follows the kind.
-pub const RETRIED_CASE: &str = "retried-case";
-
 /// The separators that test runners put between the name of a file, class, suite or case and the name of a case nested
 /// in it.
 pub(crate) const SEPARATORS: [&str; 4] = ["::", ".", "/", " > "];
@@ -46,10 +42,9 @@ pub enum CaseOutcome {
     Skipped,
     /// The case ran and passed.
     Passed,
-    /// The case ran, but the runner would accept its failure: it is marked as allowed to fail, or it passed only on a
-    /// retry.
+    /// The case ran, but it is marked as allowed to fail.
     Tolerated,
-    /// The case failed, or never finished.
+    /// The case failed, passed only on a retry, or never finished.
     Failed,
 }
 

@@ -1,7 +1,7 @@
 //! Accumulates the outcomes of one test program's cases, whichever format its runner reports them in.
 //!
-//! A case keeps the worst outcome of all its attempts. This module also tracks retries, because a failure that the
-//! runner retried successfully does not count if the command exits with status 0.
+//! A case keeps the worst outcome of all its attempts. One that passes only on a retry is flaky, so it counts as
+//! failed, although its runner accepts it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,9 @@ use crate::facts::TestFailureKind;
 
 /// Once this many bytes of a test case's output are stored, the rest is discarded.
 const OUTPUT_BYTES_MAX: usize = 1 << 16;
+
+/// Ends the output of a case that its runner accepts.
+pub const PASSED_ON_RETRY: &str = "it passes only on a retry";
 
 /// Everything that is known so far about the test cases of one test program, keyed by their full names.
 #[derive(Default)]
@@ -30,13 +33,11 @@ pub struct Cases {
     pub abnormal_exits: BTreeMap<String, TestFailureKind>,
     /// The files, classes and suites that failed outside of their cases, for example in a fixture.
     failed_groups: BTreeSet<String>,
-    /// The failed cases and groups that have not passed on a retry within the same invocation of the runner.
-    unresolved: BTreeMap<String, BTreeMap<InvocationId, RetryState>>,
+    /// The failed cases and groups that the runner did not expect to fail.
+    unresolved: BTreeSet<String>,
     /// The cases with a failure that the runner did not count, each with the invocation in which that happened. If such
     /// a case then passes, the runner must have retried it.
     tolerated: BTreeSet<(String, InvocationId)>,
-    /// The cases and groups that passed on a retry.
-    pub retried: BTreeSet<String>,
     /// The invocation of the runner that the current events belong to.
     invocation: InvocationId,
     /// Whether one of Reenact's runner plugins announced that a runner started, so that its cases will be reported.
@@ -49,6 +50,8 @@ pub struct Cases {
     pub current_go_case: Option<String>,
     /// For Go, whether the test program marks its status lines, which distinguishes them from the tests' own output.
     pub has_go_markers: bool,
+    /// For Go, whether the program has reported its own failure. If it then passes, `TestMain` has run the tests again.
+    pub has_go_failed: bool,
     /// How often each name has occurred in JUnit and TAP reports, where names need not be unique.
     name_counts: BTreeMap<String, u64>,
     /// Whether a line has started a case that the shim did not notice.
@@ -63,37 +66,16 @@ pub struct Cases {
 /// the same name in another, which may run in a different directory or with different settings.
 type InvocationId = u32;
 
-/// The state of a test case's failure that a retry may still resolve.
-#[derive(Clone, Copy, PartialEq)]
-enum RetryState {
-    /// The latest attempt failed. A pass within that attempt belongs to another phase or subtest, and changes nothing.
-    Failed,
-    /// Another attempt has started, and has no result yet.
-    Retrying,
-}
-
 impl Cases {
-    /// Notes that the command started a test runner. Later passes do not resolve earlier failures, because a retry such
-    /// as `pytest || pytest` cannot be told from a run with different settings.
+    /// Notes that the command started a test runner.
     pub fn begin_invocation(&mut self) {
         self.has_hook_reported = true;
         self.invocation += 1;
     }
 
-    /// Marks a case as running. If it already failed in this invocation of the runner, this is a retry.
+    /// Marks a case as running.
     pub fn start(&mut self, name: &str) {
         self.running.insert(name.to_owned());
-        if let Some(state) = self.retry_state(name) {
-            *state = RetryState::Retrying;
-        }
-
-        // A group never reports a pass. But if one of its cases starts, then a retry managed to load it and set it up.
-        for (end, _) in name.match_indices(['.', ':', '/', ' ']) {
-            let group = &name[..end];
-            if self.failed_groups.contains(group) {
-                self.resolve_by_retry(group);
-            }
-        }
     }
 
     /// Notes that the current line starts a case.
@@ -111,47 +93,30 @@ impl Cases {
         self.order_hash = xxhash_rust::xxh3::xxh3_64_with_seed(name.as_bytes(), self.order_hash);
     }
 
-    /// Returns the state of a case's unresolved failure in the current invocation of the runner, if it has one.
-    fn retry_state(&mut self, name: &str) -> Option<&mut RetryState> {
-        self.unresolved.get_mut(name)?.get_mut(&self.invocation)
-    }
-
-    /// If a case or group failed earlier in this invocation of the runner, records that it passed on a retry.
-    fn resolve_by_retry(&mut self, name: &str) {
-        let Some(states) = self.unresolved.get_mut(name) else { return };
-        if states.remove(&self.invocation).is_some() {
-            self.retried.insert(name.to_owned());
-        }
-    }
-
     /// Notes that a case stopped running, without recording an outcome.
     pub fn end(&mut self, name: &str) {
         self.running.remove(name);
     }
 
-    /// Records an outcome for a test case, unless the case already has a worse one. Also detects a successful retry.
-    pub fn record_outcome(&mut self, name: &str, outcome: CaseOutcome) {
-        let worst = self.outcomes.entry(name.to_owned()).or_insert(outcome);
-        *worst = outcome.max(*worst);
-
-        if outcome == CaseOutcome::Failed {
-            self.unresolved.entry(name.to_owned()).or_default().insert(self.invocation, RetryState::Failed);
-        } else if outcome != CaseOutcome::Skipped && self.retry_state(name).copied() == Some(RetryState::Retrying) {
-            self.resolve_by_retry(name);
-        }
-
+    /// Records an outcome for a test case, unless the case already has a worse one.
+    pub fn record_outcome(&mut self, name: &str, mut outcome: CaseOutcome) {
         let key = (name.to_owned(), self.invocation);
         if outcome == CaseOutcome::Tolerated {
             self.tolerated.insert(key);
         } else if outcome == CaseOutcome::Passed && self.tolerated.contains(&key) {
-            self.retried.insert(name.to_owned());
+            self.append_output(name, PASSED_ON_RETRY);
+            outcome = CaseOutcome::Failed;
+        }
+
+        let worst = self.outcomes.entry(name.to_owned()).or_insert(outcome);
+        *worst = outcome.max(*worst);
+        if outcome == CaseOutcome::Failed {
+            self.unresolved.insert(name.to_owned());
         }
     }
 
     /// Records the outcome of one complete attempt at a case, and marks the case as ended.
     pub fn finish_attempt(&mut self, name: &str, outcome: CaseOutcome) {
-        // Some runners do not announce a retry.
-        self.start(name);
         self.end(name);
         self.record_outcome(name, outcome);
     }
@@ -177,7 +142,9 @@ impl Cases {
         }
         move_entry(&mut self.outcomes, old, new);
         move_entry(&mut self.outputs, old, new);
-        move_entry(&mut self.unresolved, old, new);
+        if self.unresolved.remove(old) {
+            self.unresolved.insert(new.to_owned());
+        }
     }
 
     /// Records that a file, class or suite failed outside of its cases, for example in an import or a fixture.
@@ -221,9 +188,9 @@ impl Cases {
         names.iter().copied().filter(|name| !self.output(name).is_empty() || !self.has_subtest(&names, name)).collect()
     }
 
-    /// Whether a case has a failure that the runner neither expected nor retried successfully.
+    /// Whether a case has a failure that the runner did not expect.
     pub fn is_unresolved(&self, name: &str) -> bool {
-        self.unresolved.get(name).is_some_and(|states| !states.is_empty())
+        self.unresolved.contains(name)
     }
 
     /// Notes that the runner itself expected a case to fail, so that the failure does not count if the command exits
@@ -232,8 +199,8 @@ impl Cases {
         self.unresolved.remove(name);
     }
 
-    /// Notes that the runner itself expected or retried all failures so far, so that they do not count if the command
-    /// exits with status 0.
+    /// Notes that the runner itself expected all failures so far, so that they do not count if the command exits with
+    /// status 0.
     pub fn resolve_all(&mut self) {
         self.unresolved.clear();
     }

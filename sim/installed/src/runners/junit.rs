@@ -2,7 +2,7 @@
 //!
 //! The input may consist of several documents in a row, because a test's report files are concatenated.
 
-use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped, Tolerated};
+use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped};
 use quick_xml::{
     Reader, XmlVersion,
     events::{BytesEnd, BytesStart, Event},
@@ -73,8 +73,7 @@ impl Parser {
                 let suite = self.suites.last().filter(|name| !name.is_empty());
                 cases.fail_group(suite.map_or("the suite", String::as_str), "");
             }
-            "failure" | "error" => self.set_outcome(tag, Failed),
-            "flakyFailure" | "flakyError" => self.set_outcome(tag, Tolerated),
+            "failure" | "error" | "flakyFailure" | "flakyError" => self.set_outcome(tag, Failed),
             "skipped" => self.set_outcome(tag, Skipped),
             _ => {}
         }
@@ -120,11 +119,7 @@ impl Parser {
             }
             "testcase" => {
                 let Some(OpenCase { name, outcome, output }) = self.case.take() else { return };
-                let name = cases.add_from_report(&name, outcome, if outcome == Failed { &output } else { "" });
-                // In JUnit reports, `Tolerated` comes only from a flaky case that passed on a retry.
-                if outcome == Tolerated {
-                    cases.retried.insert(name);
-                }
+                cases.add_from_report(&name, outcome, if outcome == Failed { &output } else { "" });
             }
             _ => {}
         }
@@ -157,7 +152,7 @@ mod tests {
         let mut cases = Cases::default();
         parse(&mut cases, text).expect("the report is valid");
         let found: Vec<_> = cases.outcomes.iter().map(|(name, outcome)| (name.as_str(), *outcome)).collect();
-        assert_eq!(found, [("S.z", Skipped), ("S.z #2", Passed), ("a.B.x & y", Failed), ("c", Tolerated)]);
+        assert_eq!(found, [("S.z", Skipped), ("S.z #2", Passed), ("a.B.x & y", Failed), ("c", Failed)]);
         assert_eq!(cases.output("a.B.x & y").trim(), "no\n1 < 2");
         assert!(parse(&mut cases, &text[..120]).is_err());
         assert!(parse(&mut cases, "<testsuite name='T'><error/></testsuite>").is_ok() && cases.failed().contains(&"T"));

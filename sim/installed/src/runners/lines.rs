@@ -7,7 +7,7 @@
 use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped, Tolerated};
 use serde::Deserialize;
 
-use super::cases::Cases;
+use super::cases::{Cases, PASSED_ON_RETRY};
 use crate::facts::TestFailureKind;
 
 /// Parses one line of a test runner's output, and updates the cases. Returns the text to show the user in place of the
@@ -98,10 +98,12 @@ pub fn parse_go(cases: &mut Cases, line: &str) -> Option<String> {
         }
         ["PASS"] => {
             // A test for a test helper can run inner tests that are meant to fail. Go prints them like any others.
-            cases.resolve_all();
+            if !cases.has_go_failed {
+                cases.resolve_all();
+            }
             cases.current_go_case = None;
         }
-        ["FAIL"] => cases.current_go_case = None,
+        ["FAIL"] => (cases.current_go_case, cases.has_go_failed) = (None, true),
         _ => {
             cases.has_timed_out |= line.starts_with("panic: test timed out after ");
             if let Some(name) = cases.current_go_case.clone() {
@@ -161,10 +163,7 @@ pub fn parse_libtest(cases: &mut Cases, line: &str) -> Option<String> {
             cases.start(&name);
             None
         }
-        ("test", "ok") if is_retry => {
-            cases.retried.insert(name.clone());
-            Some(Tolerated)
-        }
+        ("test", "ok") if is_retry => Some(Failed),
         ("test", "ok") => Some(Passed),
         ("test", "failed") => Some(Failed),
         ("test", "ignored") => Some(Skipped),
@@ -174,7 +173,8 @@ pub fn parse_libtest(cases: &mut Cases, line: &str) -> Option<String> {
         return if test_output.is_empty() { None } else { Some(test_output.to_owned()) };
     };
 
-    let failure_output = if outcome == Failed { format!("{stdout}{message}") } else { String::new() };
+    let remark = if event == "ok" { PASSED_ON_RETRY } else { &message };
+    let failure_output = if outcome == Failed { format!("{stdout}{remark}") } else { String::new() };
     cases.finish_attempt(&name, outcome);
     cases.append_output(&name, &failure_output);
 
@@ -342,22 +342,21 @@ mod tests {
     }
 
     #[test]
-    fn a_second_invocation_of_a_runner_is_not_a_retry() {
-        for (events, is_unresolved, is_retried) in [
-            ("begin start failed start passed", false, true),
-            ("begin start tolerated start passed", false, true),
-            ("begin start failed begin start passed", true, false),
-            ("begin start tolerated begin start passed", false, false),
+    fn a_case_that_passes_only_on_a_retry_fails() {
+        for (events, has_failed) in [
+            ("begin start failed start passed", true),
+            ("begin start tolerated start passed", true),
+            ("begin start tolerated begin start passed", false),
         ] {
             let mut cases = Cases::default();
             for event in events.split(' ') {
                 parse_hook_event(&mut cases, &format!("{event}\tt"));
             }
-            assert_eq!(
-                (cases.is_unresolved("t"), cases.retried.contains("t")),
-                (is_unresolved, is_retried),
-                "{events}"
-            );
+            assert_eq!(cases.is_unresolved("t"), has_failed, "{events}");
+        }
+        for (case, failed) in [("a", ""), ("a#2", "shop a")] {
+            let output = format!(r#"{{"type":"test","event":"ok","name":"shop::shop${case}"}}"#);
+            assert_eq!(failed_and_running(parse_nextest, &output), [failed, ""]);
         }
     }
 

@@ -25,8 +25,6 @@ pub struct TestReport {
     pub cases: Option<Vec<TestCase>>,
     /// All failures. Hangs, crashes and failures of a whole program come before ordinary failed cases.
     pub failures: Vec<TestFailure>,
-    /// The cases that failed at first, and are not in `failures` only because they passed on a retry.
-    pub retried: Vec<String>,
     /// Whether some cases may never have run, because a failure or an early exit stopped the runner.
     pub is_cut_short: bool,
     /// The reason why these results cannot be trusted, such as a malformed report file.
@@ -73,9 +71,6 @@ impl TestReport {
             }
             failure.site = mask.hide(&failure.site);
             failure.message = mask.hide(&failure.message);
-        }
-        for name in &mut self.retried {
-            *name = mask.hide(name);
         }
     }
 

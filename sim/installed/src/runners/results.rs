@@ -3,7 +3,7 @@
 //! Every failed case, hang and crash is a separate failure, so a case that is known to fail cannot hide the others.
 //!
 //! A failed case counts even with exit status 0, because a pipe or a script can lose the runner's status. That status
-//! only clears a case that passed on a retry, or whose failure the runner expected.
+//! only clears a case whose failure the runner expected.
 
 use std::{
     collections::BTreeMap,
@@ -45,6 +45,8 @@ pub enum ResultsError {
          script that hides the runner's status, or name its reports with `--results`"
     )]
     HiddenFailure { runner: &'static str },
+    #[error("the output shows that a case of {runner} passes only on a retry; name its reports with `--results`")]
+    HiddenRetry { runner: &'static str },
     #[error("its runner exits with status 0 in the middle of `{case}`")]
     UnfinishedCase { case: String },
 }
@@ -174,8 +176,6 @@ impl ResultCollector {
                 report.script_cases = self.script_runners.conclude(&part.output);
             }
 
-            let has_failed = |name: &String| failures.iter().any(|failure| failure.case.as_ref() == Some(name));
-            report.retried.extend(part.cases.retried.iter().filter(|name| !has_failed(name)).cloned());
             report.is_cut_short |= part.may_have_skipped_cases(runner, &failures);
             if failures.is_empty() && report.problem.is_none() {
                 report.problem = part.reason_to_distrust_pass(runner);
@@ -264,8 +264,8 @@ impl PartState {
         self.exit_status.is_some_and(|status| status.code == Some(0))
     }
 
-    /// Whether failures that the runner expected, or retried successfully, do not count. That requires exit status 0,
-    /// from a runner whose status is trusted.
+    /// Whether failures that the runner expected do not count. That requires exit status 0, from a runner whose status
+    /// is trusted.
     fn accepts_resolved_failures(&self, runner: &Runner) -> bool {
         self.has_succeeded() && !runner.ignores_status
     }

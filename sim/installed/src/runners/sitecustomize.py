@@ -67,10 +67,10 @@ class Pytest:
         events.write("start", nodeid)
 
     def pytest_runtest_logreport(self, report: Any) -> None:
-        if report.failed:
+        if report.failed or report.outcome == "rerun":
             # xdist makes up the report of a worker that has crashed, and knows no phase for it.
             events.write("crashed" if report.when == "???" else "failed", report.nodeid, str(report.longrepr))
-        elif hasattr(report, "wasxfail") or report.outcome == "rerun":
+        elif hasattr(report, "wasxfail"):
             events.write("tolerated", report.nodeid)
         elif report.skipped or report.when == "call":
             events.write(report.outcome, report.nodeid)

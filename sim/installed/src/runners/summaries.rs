@@ -1,8 +1,8 @@
 //! Detects a failed test runner whose exit status was lost in a pipe or a script, where Reenact cannot ask it for
 //! results.
 //!
-//! Only a runner's final summary counts. The line for a single failed case does not, because the runner may expect or
-//! retry that failure, and because other programs print similar lines.
+//! Only a runner's final summary counts. The line for a single failed case does not, because the runner may expect that
+//! failure, and because other programs print similar lines.
 
 use super::results::ResultsError;
 use crate::log_tail::PytestSummary;
@@ -27,7 +27,19 @@ const FAILURE_SUMMARIES: [(&str, &str); 12] = [
 /// If a line of a test's output is the summary of a failed runner, returns the error to report if the command
 /// nevertheless exits with status 0.
 pub fn detect_hidden_failure(line: &str) -> Option<ResultsError> {
-    failed_runner(line).map(|runner| ResultsError::HiddenFailure { runner })
+    let failure = failed_runner(line).map(|runner| ResultsError::HiddenFailure { runner });
+    failure.or_else(|| retrying_runner(line).map(|runner| ResultsError::HiddenRetry { runner }))
+}
+
+/// If `line` is a summary that counts flaky cases, returns the name of its runner.
+fn retrying_runner(line: &str) -> Option<&'static str> {
+    if line.trim_start().starts_with("Summary [") && (line.contains(" flaky)") || line.contains(" flaky, ")) {
+        Some("nextest")
+    } else if line.contains("Tests run: ") && line.contains(", Flakes: ") {
+        Some("Maven")
+    } else {
+        None
+    }
 }
 
 /// If `line` is the summary of a failed test runner or build tool, returns the name of that tool for messages.
@@ -61,8 +73,10 @@ mod tests {
             "error: could not compile `shop` (lib test) due to 1 previous error",
             "make: *** [Makefile:3: check] Error 1",
             "ImportError while loading conftest '/shop/conftest.py'.",
+            "     Summary [   0.012s] 2 tests run: 2 passed (1 flaky), 0 skipped",
+            "[WARNING] Tests run: 2, Failures: 0, Errors: 0, Skipped: 0, Flakes: 1",
         ] {
-            assert!(failed_runner(line).is_some(), "{line}");
+            assert!(detect_hidden_failure(line).is_some(), "{line}");
         }
         for line in [
             "# fail 0",
@@ -75,8 +89,9 @@ mod tests {
             "====== 1 passed, 1 xfailed in 0.12s ======",
             "3 failed in the last hour",
             "make: [Makefile:3: clean] Error 1 (ignored)",
+            "     Summary [   0.012s] 2 tests run: 2 passed, 0 skipped",
         ] {
-            assert_eq!(failed_runner(line), None, "{line}");
+            assert!(detect_hidden_failure(line).is_none(), "{line}");
         }
     }
 }

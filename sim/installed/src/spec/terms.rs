@@ -329,7 +329,6 @@ terms! {
         IgnoredLines "ignored-lines" "lines `{1}` of the invariant `{0}`: `ignore` names them",
         NotAtomic "not-atomic" "the state after a crash in an operation: `not-atomic` names it",
         ChangedState "changed-state" "the state after `{0}`: it has `changes-state`",
-        RetriedCase "retried-case" "the failure of `{0}`, which passed on a retry",
         EarlyEnd "early-end" "late failures, in runs that ended early: `without = [\"early-ends\"]` checks them",
     }
 

@@ -1,12 +1,12 @@
-//! Checks that a failed test case counts even if the command exits with status 0, unless a retry passed or the runner
-//! expected the failure.
+//! Checks that a failed test case counts even if the command exits with status 0, unless the runner expected the
+//! failure.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{Excuse, Fingerprint, Is, Lacked, NoVerdict, Passed, Subject},
+        Sign::{Fingerprint, Is, NoVerdict, Passed, Subject},
         expect,
     },
 };
@@ -45,18 +45,30 @@ fn a_failed_case_counts_in_the_baseline_in_junit_and_in_a_replay_although_the_st
     let replay = || folder.line("replay target/reenact/faults-1.toml --present");
     expect(replay(), 1, &[Subject("saves")]);
     write_ctest(&folder, &[other, ("saves", "***Failed"), ("saves", "   Passed")]);
-    expect(replay(), 3, &[Lacked(&["test-case", "saves"])]);
+    expect(replay(), 1, &[Subject("saves")]);
 }
 
 #[test]
-fn the_output_names_a_case_that_passed_only_on_a_retry() {
+fn a_case_that_passes_only_on_a_retry_fails() {
     let folder = project("['./ctest']");
+    write_ctest(&folder, &[("loads", "   Passed"), ("saves", "   Passed"), ("saves", "   Passed")]);
+    expect(folder.line("run system.toml --seed 1"), 0, &[Passed(1)]);
     write_ctest(&folder, &[("loads", "   Passed"), ("saves", "***Failed"), ("saves", "   Passed")]);
-    for command in ["run", "test"] {
-        let (status, text) = folder.run(&[command, "system.toml", "--seed", "1"]);
-        assert!(status == 0 && text.contains("saves") && !text.contains("loads"), "{text}");
+    expect(folder.line("run system.toml --seed 1"), 1, &[Fingerprint("test-passes/fails/saves")]);
+}
+
+#[test]
+#[ignore = "slow: it needs pytest and its plugin rerunfailures"]
+fn the_reruns_of_pytest_hide_no_failure() {
+    for (first_pass, status, sign) in [(1, 0, Passed(1)), (2, 1, Subject("test_a.py::test_save"))] {
+        let folder = project("['pytest-3', '--reruns', '1']");
+        let source = format!(
+            "import pytest\ncalls = []\n@pytest.mark.xfail\ndef test_old(): assert False\n\
+             def test_save(): calls.append(1); assert len(calls) >= {first_pass}\n"
+        );
+        folder.write("test_a.py", &source);
+        expect(folder.line("run system.toml --seed 1"), status, &[sign]);
     }
-    expect(folder.line("run system.toml --seed 1"), 0, &[Excuse(&["retried-case", "saves"])]);
 }
 
 #[test]
@@ -99,18 +111,18 @@ fn a_table_without_surroundings_does_not_lose_the_failure_of_a_runner() {
 }
 
 #[test]
-fn only_a_later_attempt_resolves_a_failure() {
+fn only_an_expected_failure_does_not_count() {
     let folder = project("'sh check.sh'");
     // These are the events of the hooks for Python.
     for (events, failed) in [
-        ("start a,failed a,end a,start a,passed a,end a", None),
+        ("start a,failed a,end a,start a,passed a,end a", Some("a")),
+        ("start a,tolerated a,end a,start a,passed a,end a", Some("a")),
         ("start a,tolerated a,end a", None),
-        ("group-failed m,start m.a,passed m.a,end m.a", None),
+        ("group-failed m,start m.a,passed m.a,end m.a", Some("m")),
         ("start a,passed a,failed a,end a", Some("a")),
         ("start a,failed a,passed a,end a", Some("a")),
         ("start a,failed a,end a,start a,skipped a,end a", Some("a")),
         ("start m.a,passed m.a,end m.a,group-failed m", Some("m")),
-        ("start a,failed a,end a,start b,failed b,end b,start a,passed a,end a", Some("b")),
     ] {
         folder.write("events", &format!("begin,{events},").replace(' ', "\t").replace(',', "\n"));
         folder.write("check.sh", "cat events > $REENACT_RESULTS/cases");
@@ -127,7 +139,7 @@ fn go_and_tap_may_expect_an_inner_case_to_fail() {
         "go",
         "case $1 in\nenv) printf 'off\\noff\\noff\\n' ;;\ntest) cp program $TMPDIR/a.test; $3 $TMPDIR/a.test ;;\nesac",
     );
-    for (summary, status) in [("PASS", 0), ("FAIL", 1)] {
+    for (summary, status) in [("PASS", 0), ("FAIL", 1), ("FAIL; echo PASS", 1)] {
         write_script(
             &folder,
             "program",

@@ -12,13 +12,12 @@ use super::{
 use crate::{
     called,
     campaign::{exit_status::InconclusiveReason, failure_text, planned::SETUP_FAILED, tally::Tally},
-    cases::{RETRIED_CASE, TEST_CHECKER},
+    cases::TEST_CHECKER,
     cli::{
         input,
         output::{self, brief, case::Case, table, terminal},
         test::TestConclusion,
     },
-    evidence::Row,
     exit, known, limits,
     obligations::ObligationState,
     pool::interrupt,
@@ -150,21 +149,12 @@ fn baseline_notes<'a>(jobs: &Jobs<'a>) -> &'a [String] {
     }
 }
 
-/// Returns the lines about failures that do not fail the command: test cases that passed on a retry, and known
-/// failures. Also lists the `known` entries that no run matched.
+/// Returns the lines about known failures, and about the `known` entries that no run matched.
 fn tolerated_failure_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let totals = &summary.results.tally.totals;
-    let mut lines = String::new();
-    for (row, runs) in totals.evidence.rows() {
-        if let Row::Excuse(excuse) = row
-            && excuse.kind() == RETRIED_CASE
-        {
-            lines += &format!("passed only on a retry: {} ({})\n", text::inline(excuse.name(0)), counted(runs, "run"));
-        }
-    }
-
     let known_counts = known_failure_counts(jobs, summary);
-    lines += &known::summary_lines(&summary.known_entries, &known_counts, totals.count(Class::Pass), totals.failed());
+    let mut lines =
+        known::summary_lines(&summary.known_entries, &known_counts, totals.count(Class::Pass), totals.failed());
     for (scenario, runs) in totals.written_ended_known() {
         let (scenario, runs) = (text::inline(scenario), counted(runs, "run"));
         lines += &format!("the scenario `{scenario}` ended in a known failure ({runs})\n");

@@ -137,9 +137,6 @@ pub fn compare(
             if !test.shuffles && native.outcomes.len() > 1 && Selector::for_test(test).is_some() {
                 notes.push("the cases kept their order; `--shuffle` varies it".to_owned());
             }
-            for name in &native.report.retried {
-                notes.push(format!("without the simulation, `{name}` passed only on a retry"));
-            }
             if let Some(note) = case_count_note(&runs[0], &native) {
                 notes.insert(0, note);
             }

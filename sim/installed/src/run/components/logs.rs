@@ -29,7 +29,9 @@ use crate::{
         excuse::{ExcuseReason, Excused},
         frozen::{self, FrozenText},
     },
-    log_tail::{self, CrashReport, CrashReportParser, JsonFact, LogTail, ThreadFailure, ThreadFailureParser, display_line},
+    log_tail::{
+        self, CrashReport, CrashReportParser, JsonFact, LogTail, ThreadFailure, ThreadFailureParser, display_line,
+    },
     run::state::{BACKGROUND_POLL_INTERVAL, Phase, RunState, Stop, fail},
     runners::clean_output_line,
     spec::terms::Notice,

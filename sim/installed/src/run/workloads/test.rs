@@ -44,7 +44,7 @@ use crate::{
         declared::Declared,
         knobs,
         obligations::{Obligation, ObligationKind},
-        terms::{CoverageGap, ExcuseTerm, UnmetReason},
+        terms::{CoverageGap, UnmetReason},
         test::has_own_shuffle,
     },
 };
@@ -256,9 +256,6 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     }
     for runner in world.state::<TestRun>().idle_runners() {
         world.record_gap(CoverageGap::IdleRunner.with(&[runner]));
-    }
-    for name in world.state::<TestRun>().retried_cases() {
-        world.count_excuse(ExcuseTerm::RetriedCase.with(&[&name]));
     }
     world.obligations().meet(ObligationKind::OwnTest.named(""));
     world.record_fact(host, verdict);

@@ -186,8 +186,6 @@ pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
         Some(ExcuseTerm::NotAtomic | ExcuseTerm::ChangedState) => checker == SURVIVES,
         // The plan's own knobs end the run early, so that happens with every build.
         Some(ExcuseTerm::EarlyEnd) => false,
-        // `Need::TestCase` requires the failing case to pass, and a pass on a retry does not count.
-        Some(ExcuseTerm::RetriedCase) => false,
         Some(ExcuseTerm::Damage) | None => true,
     }
 }

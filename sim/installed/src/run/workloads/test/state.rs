@@ -334,12 +334,6 @@ impl TestRun {
         self.report().map(|report| report.script_cases.idle_runners.clone()).unwrap_or_default()
     }
 
-    /// The names of the test cases that only passed when the runner retried them.
-    pub fn retried_cases(&self) -> Vec<String> {
-        let ResultState::Collected { report, .. } = &self.results else { return Vec::new() };
-        report.retried.iter().map(|name| self.secrets.hide(name)).collect()
-    }
-
     /// The fingerprints of the test failures that did not stop the run, because the system file lists them in `known`.
     pub fn tolerated_fingerprints(&self) -> &[String] {
         &self.tolerated_fingerprints
