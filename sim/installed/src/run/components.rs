@@ -27,6 +27,7 @@
 //! | `missing_files` | explains how a file disappeared, if a server's error says that it is missing |
 //! | `clients` | runs the client programs of all workloads, tells them which operations to perform, and counts those |
 //! | `successes` | decides whether each client operation, such as `write`, still worked after the fault-free first phase |
+//! | `replica_reads` | tracks which replicas the final reads reached |
 //! | `operator` | queues the admin steps, and tracks the admin commands that are running |
 //! | `admin_attempts` | the executions of admin commands that a fault may have damaged |
 //! | `invariants` | runs the invariants' commands in the background during the fault phase |
@@ -53,6 +54,7 @@ pub mod missing_files;
 pub mod operator;
 pub mod pairs;
 pub mod programs;
+pub mod replica_reads;
 pub mod sanitizers;
 pub mod servers;
 pub mod successes;

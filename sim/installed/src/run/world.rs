@@ -71,6 +71,7 @@ use super::{
         operator::Operator,
         pairs::{Activity, PairCoverage},
         programs::{Owner, Programs},
+        replica_reads::ReplicaReads,
         sanitizers,
         servers::{self, Servers},
         sweep::Sweep,
@@ -143,6 +144,7 @@ pub struct World<'a> {
     clients_paused_until_ns: u64,
     servers: Servers,
     clients: Clients,
+    replica_reads: ReplicaReads,
     /// The queue of plan steps that take time, such as `admin` and `check`, and the running admin commands.
     operator: Operator,
     admin_attempts: AdminAttempts,
@@ -200,6 +202,7 @@ impl<'a> World<'a> {
             faults: Faults::default(),
             addresses: Addresses::default(),
             clients: Clients::default(),
+            replica_reads: ReplicaReads::default(),
             operator: Operator::default(),
             admin_attempts: AdminAttempts::default(),
             invariant_queries: InvariantQueries::default(),

@@ -297,6 +297,9 @@ terms! {
         StaleRead "stale-read"
             "a read missed an acknowledged write; set it to `true` if that is a bug, or to `false` if your system \
              allows stale reads",
+        UnreadReplica "unread-replica"
+            "the final reads never contacted a machine `{1}`, so its data is unchecked; let them use `$NODE`, set this \
+             key to \"nothing\" if it stores no data, or set `client.routes` to check only the client's answers",
         Redelivered "redelivered"
             "the queue delivered a message again after a client had consumed it; set it to `true` if that is a bug, \
              or to `false` if your queue delivers at least once",

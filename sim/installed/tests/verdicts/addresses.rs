@@ -15,7 +15,7 @@ fn system(host: &str, address: &str) -> String {
     format!(
         "[node.db]\ncommand = '/here/keeper serve log'\n{address}\n\
          [node.front]\ncommand = 'exec /here/keeper relay {host}'\n\
-         [client]\nwrite = '/here/keeper set front $KEY $VALUE'\nread = '/here/keeper get front $KEY'\n\
+         [client]\nwrite = '/here/keeper set front $KEY $VALUE'\nread = '/here/keeper get front $KEY'\nroutes = true\n\
          [run]\ntime = '1s'\nrecovery = '10s'\nfaults = []\nwithout = ['aimed-faults']\n"
     )
 }

@@ -58,7 +58,7 @@ fn no_other_family_has_expensive_plans() {
         "[node.cache]\ncount = 2\nsetup = 'echo intact > spare'\ncommand = '/here/keeper relay db'\ndamage = ['spare']";
     let folder = Folder::new(&format!(
         "[node.db]\ncommand = 'exec /here/keeper serve log'\n{caches}{}",
-        CLIENT.replace("10s", "8s")
+        CLIENT.replace("10s", "8s").replace("[client]", "[client]\nroutes = true")
     ));
     for (seed, text, events_max) in [(5, "failed-call", 90_000), (45, "\"damage\"", 45_000), (180, "\"fill\"", 210_000)]
     {

@@ -81,7 +81,7 @@ fn the_wipe_of_a_replica_does_not_hide_a_loss_on_the_primary() {
         format!(
             "[node.db]\n{SERVICES}[node.replica]\n{SERVICES}\
              [node.keys]\ncommand = '/here/keeper serve log'\nholds = 'nothing'\n\
-             [client]\nwrite = './keeper set keys $KEY $VALUE'\ndump = './keeper dump keys'\nkeys = 4\n\
+             [client]\nwrite = './keeper set keys $KEY $VALUE'\ndump = './keeper dump keys'\nkeys = 4\nroutes = true\n\
              [workload.set]\nadd = './keeper add db $VALUE'\nread = './keeper elements db'\nlinearizable = true\n\
              [admin.replace]\nnode = 'replica'\nsteps = [{{ do = 'wipe' }}, {{ do = 'start' }}, \
              {{ do = 'kill', node = 'db' }}, {{ do = 'run', node = 'db', local = true, command = '{command}' }}, \

@@ -199,8 +199,8 @@ fn a_copy_that_lags_behind_a_restore_does_not_hide_the_rise_of_a_counter() {
     // The restore loses additions. The first read on each `lagging` machine still gives the sum from before it.
     let restore = |command: &str, lagging: &str| {
         let system = format!(
-            "{}count = 2\n[workload.counter]\nadd = './keeper increase db-1 $VALUE'\nevery = '50ms'\n\
-             linearizable = false\n\
+            "{}count = 2\n[client]\nroutes = true\n\
+             [workload.counter]\nadd = './keeper increase db-1 $VALUE'\nevery = '50ms'\nlinearizable = false\n\
              read = '''old=$(./keeper get db-1 old); case $NODE in {lagging}) ;; *) old=;; esac\n\
              if [ -n \"$old\" ] && mkdir /tmp/$NODE; then echo $old; else ./keeper sum db-1; fi'''\n\
              [admin.p]\nsteps = [{{ do = 'run', command = './keeper backup db-1 > /tmp/all' }}, \

@@ -159,7 +159,7 @@ fn a_default_run_proves_nothing_if_the_copies_were_never_counted() {
 fn a_damage_pattern_that_matches_nothing_cannot_be_judged() {
     let system = |pattern: &str| {
         let cache = "[node.cache]\ncount = 2\nsetup = 'echo intact > spare'\ncommand = '/here/keeper relay db'";
-        format!("{SERVER}{cache}\ndamage = ['{pattern}']\n{CLIENT}{RUN}['kill', 'damage']")
+        format!("{SERVER}{cache}\ndamage = ['{pattern}']\n{CLIENT}routes = true\n{RUN}['kill', 'damage']")
     };
     let seeds = ["--seeds", "1..3"];
     expect(run(&system("absent*"), &seeds), 3, &[Impossible(&["pattern", "absent*"], &["no-match"])]);

@@ -2,7 +2,9 @@
 
 use crate::{
     folder::{Folder, SERVER},
-    outcome::Sign::{self, All, Cause, Checked, Fingerprint, Gap, Machine, NoVerdict, Quotes, Says, Signal, Subject},
+    outcome::Sign::{
+        self, All, Asks, Cause, Checked, Fingerprint, Gap, Machine, NoVerdict, Quotes, Says, Signal, Subject,
+    },
     wording,
 };
 
@@ -235,9 +237,25 @@ fn the_summary_says_what_was_not_judged() {
     let system = format!("{SERVER}[client]\ncommand = './keeper get db a'\n[run]\ntime = '1s'");
     folder.expect(&system, "", 0, Gap(&["no-operations"]));
     folder.expect(&system, CLOCK, 3, Gap(&["client-ended-early"]));
-    let system = format!(
-        "{SERVER}[node.other]\ncommand = 'sleep 100'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\
-         read = './keeper get db $KEY'\n[run]\ntime = '1s'"
-    );
-    folder.expect(&system, CLOCK, 0, Gap(&["copy-not-asked", "other"]));
+}
+
+#[test]
+fn a_replica_that_is_never_read_proves_nothing() {
+    let keys = |host| format!("write = './keeper set db $KEY $VALUE'\nread = './keeper get {host} $KEY'");
+    let set = |host| format!("[workload.set]\nadd = './keeper add db $VALUE'\nread = './keeper elements {host}'");
+    let unread = Asks("node.other.stores");
+    for (of_node, of_client, status, sign) in [
+        ("", keys("db"), 3, unread),
+        ("", set("db"), 3, unread),
+        ("", keys("$NODE"), 0, Checked("acknowledged")),
+        ("", keys("$NODE") + "\n" + &set("db"), 0, Gap(&["copy-without-workload", "other"])),
+        ("", keys("db") + "\nroutes = true", 0, Checked("acknowledged")),
+        ("stores = 'nothing'", keys("db"), 0, Checked("acknowledged")),
+    ] {
+        let system = format!(
+            "[node.db]\ncommand = '/here/keeper member'\n[node.other]\ncommand = '/here/keeper member'\n{of_node}\n\
+             [client]\nlinearizable = false\n{of_client}\n[run]\ntime = '1s'"
+        );
+        Folder::new("").expect(&system, CLOCK, status, sign);
+    }
 }

@@ -165,7 +165,7 @@ fn a_hand_written_check_reads_every_machine_and_must_compare_something() {
     let system = |wrong: &str| {
         format!(
             "{SERVER}[node.copy]\ncount = 2\nready = 'true'\ncommand = 'exec sleep 1d'\n[client]\nkeys = 2\n\
-             linearizable = false\nwrite = '/here/keeper set db $KEY $VALUE'\n\
+             linearizable = false\nroutes = true\nwrite = '/here/keeper set db $KEY $VALUE'\n\
              read = 'if [ $NODE = {wrong} ] && [ $(hostname) = operator ]; then echo junk; else /here/keeper get db $KEY; fi'\n\
              [run]\ntime = '3s'\nrecovery = '2s'\n"
         )

@@ -34,7 +34,7 @@ fn a_stale_read_raises_a_question_that_either_answer_settles() {
 fn a_final_read_that_lags_raises_the_question_too() {
     // Only the relay lags, and only just after the faults.
     let system = |answer: &str| {
-        let read = "read = 'case $NODE$(date +%S) in relay2[234]) ;; *) ./keeper get db $KEY ;; esac'";
+        let read = "read = 'case $NODE$(date +%S) in relay2[234]) ;; *) ./keeper get $NODE $KEY ;; esac'";
         keys("", answer).replace("read = './keeper get $NODE $KEY'", read).replace("every = '20ms'", "every = '1h'")
     };
     let system = |answer| system(answer).replace("time = '1s'", "time = '2s'");

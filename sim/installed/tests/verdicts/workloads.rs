@@ -157,7 +157,7 @@ fn only_a_bank_with_several_machines_may_read_no_accounts() {
                 [ $(wc -l < /tmp/reads$CLIENT) = 4 ] || cat /tmp/read$CLIENT";
     let one = system("bank", "", None).replace("./keeper balances $NODE", read).replace("$NODE", "db");
     folder.expect(&one, CLOCK, 1, Fingerprint("bank/wrong-accounts"));
-    let two = format!("{one}[node.replica]\ncommand = '/here/keeper services log --'\n");
+    let two = format!("{one}[node.replica]\ncommand = '/here/keeper services log --'\n[client]\nroutes = true\n");
     folder.expect(&two, CLOCK, 0, Gap(&["words", wording::READS_WITHOUT_ACCOUNT]));
 }
 

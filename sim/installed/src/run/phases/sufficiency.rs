@@ -12,7 +12,7 @@ use crate::{
         state::Stop,
         world::{World, workload::Stage},
     },
-    spec::terms::CoverageGap,
+    spec::{knobs, terms::CoverageGap},
 };
 
 /// Stops a run that found no violation, but tested too little to count as a pass. For example, a log file never
@@ -22,6 +22,10 @@ pub fn require_sufficient_testing(world: &mut World<'_>) -> Result<(), Stop> {
         return Ok(());
     }
     ask_about_unstated_guarantees(world);
+    // A workload that this run leaves out may read the other machines.
+    if world.system().workload_tables.is_empty() || !world.plan().knobs.get(knobs::ONLY_KEYS) {
+        world.ask_about_unread_replicas();
+    }
     if let Some(detail) = world.servers().undecided_handler() {
         return Err(Stop::Failed(Failure {
             class: Class::Inconclusive,

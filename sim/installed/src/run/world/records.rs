@@ -30,6 +30,17 @@ impl World<'_> {
         self.run.count_excuse(excuse);
     }
 
+    /// Notes a successful final read that was meant for `node`. Returns whether it contacted that node since the
+    /// network last forgot its contacts.
+    pub fn note_replica_read(&mut self, node: usize) -> bool {
+        self.replica_reads.note(&self.run, node)
+    }
+
+    /// Raises a question for each replica that no final read has contacted.
+    pub fn ask_about_unread_replicas(&mut self) {
+        self.replica_reads.ask_about_unread(&mut self.run);
+    }
+
     /// Passes the output of an invariant's command for one node to the checker, which tests the invariant's properties.
     /// `is_at_rest` is true for the final query, after the system has recovered.
     pub fn record_invariant_output(

@@ -23,7 +23,7 @@ use crate::{
     },
     run::{
         components::{
-            clients::{CLIENT_RESPONSE_TIMEOUT, OperationError, any_client_contacted},
+            clients::{CLIENT_RESPONSE_TIMEOUT, OperationError},
             commands::client_shell_program,
         },
         phases::requests::{QueryError, request_batch},
@@ -380,7 +380,7 @@ fn read_node(
     };
 
     if is_from_client {
-        if result.is_ok() && !world.system().client.routes && !any_client_contacted(world.run(), node) {
+        if result.is_ok() && !world.system().client.routes && !world.note_replica_read(node) {
             let node_name = world.machine_name(node);
             world.record_gap(CoverageGap::CopyNotAsked.with(&[&node_name, method.command_name()]));
         }

@@ -332,7 +332,12 @@ fn attempt_final_reads(world: &mut World<'_>, worker: usize) -> Result<Result<()
         match read_all_data(world, worker, node)? {
             Ok(_) => {
                 has_read_any_node = true;
-                if kind != Kind::Lease && !any_client_contacted(world.run(), node) {
+                let was_contacted = match kind {
+                    Kind::Lease => true,
+                    Kind::Queue => any_client_contacted(world.run(), node),
+                    _ => world.note_replica_read(node),
+                };
+                if !was_contacted {
                     world.record_gap(CoverageGap::CopyWithoutWorkload.with(&[&machine, kind.as_str()]));
                 }
             }
