@@ -17,6 +17,7 @@ mod classify;
 mod crash_report;
 mod files;
 mod json_facts;
+mod network_errors;
 mod threads;
 
 use std::collections::VecDeque;
@@ -27,9 +28,10 @@ use self::classify::{contains_any, is_source_location, reports_fatal_error};
 pub use self::{
     cases::{PytestSummary, cases_run, count_in_summary},
     classify::{is_setup_mistake, may_be_setup_mistake, reports_error, suggests_root_problem},
-    crash_report::{CrashReport, CrashReportParser, names_network_error},
+    crash_report::{CrashReport, CrashReportParser},
     files::file_clause,
     json_facts::JsonFact,
+    network_errors::NetworkError,
     threads::{ThreadFailure, ThreadFailureParser},
 };
 

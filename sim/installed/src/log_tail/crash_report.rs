@@ -6,6 +6,7 @@
 
 use std::process::ExitStatus;
 
+use super::NetworkError;
 use super::{DISPLAYED_CHARS_MAX, EXIT_DELAY_MAX_NS, TAIL_WINDOW_NS, is_date_word, is_source_location};
 
 /// The longest pause between two lines of the same stack trace. After a longer one, the report is complete.
@@ -59,15 +60,6 @@ const HEADLINES: &[(&str, Format, Extent)] = &[
     ("Guru Meditation: ", Format::Other, Extent::Thread),
     (": Assertion `", Format::Other, Extent::MainThread),
 ];
-
-/// A space-separated list of errors which mean that a peer is unreachable. Each is in lower case and written as one
-/// word. A crash report that contains one shows a program giving up, rather than a bug.
-const NETWORK_ERRORS: &str = "connectionrefused econnrefused connectionreset econnreset brokenpipe timedout \
-    i/otimeout timeouterror timeoutexception timeout_waiting deadlineexceeded isunreachable ehostunreach \
-    noroutetohost nosuchhost nameresolution nameorservicenotknown unknownhost getaddrinfo couldnotconnect \
-    cannotconnect can'tconnect failedtoconnect unabletoconnect connectionclosed closedtheconnection \
-    connectionterminated connectionlost lostconnection connectionerror connectexception socketexception dialtcp \
-    remotedisconnected fetchfailed sockethangup";
 
 /// The exceptions with which a runtime carries out a request to stop. A stack trace for one of them is not a crash.
 const STOP_EXCEPTIONS: [&str; 4] = ["KeyboardInterrupt", "SystemExit", "CancelledError", "InterruptedException"];
@@ -317,9 +309,18 @@ impl CrashReport {
     /// Whether the report shows a program giving up rather than a bug: it cannot reach a peer, or an Erlang application
     /// refuses to start.
     pub fn gives_up(&self) -> bool {
-        let text = format!("{} {}", self.headline, self.error_line.as_deref().unwrap_or_default());
+        let text = self.headline_and_error();
         let is_erlang_refusal = text.contains("application_start_failure") && !text.contains("EXIT");
-        is_erlang_refusal || names_network_error(&text)
+        is_erlang_refusal || self.network_error().is_some()
+    }
+
+    /// Returns the failure of a connection that the report names.
+    pub fn network_error(&self) -> Option<NetworkError> {
+        NetworkError::named_in(&self.headline_and_error())
+    }
+
+    fn headline_and_error(&self) -> String {
+        format!("{} {}", self.headline, self.error_line.as_deref().unwrap_or_default())
     }
 
     /// Parses a log line that follows the headline, to find the error message and the function that crashed. Does
@@ -418,13 +419,6 @@ impl CrashReport {
             }
         }
     }
-}
-
-/// Whether an error message says that a peer is unreachable.
-pub fn names_network_error(message: &str) -> bool {
-    let compact = message.to_lowercase().replace(' ', "");
-    // Without spaces, `the pipeline` would contain this name too.
-    message.contains("EPIPE") || NETWORK_ERRORS.split_whitespace().any(|error| compact.contains(error))
 }
 
 /// If `line` is the first line of a crash report, returns the report's format and how much of the program died.

@@ -12,6 +12,7 @@
 //! | `forks` | starts Python scripts by forking an interpreter that is already running |
 //! | `logs` | reads program output and log files, looks for forbidden texts, and limits their size |
 //! | `faults` | tracks the active faults, such as partitions, and applies them to the cluster |
+//! | `disturbances` | tracks when faults and outages last affected each machine |
 //! | `failpoints` | passes a step's failpoint to a server, and recognises the panics that it causes |
 //! | `addresses` | gives machines new addresses |
 //! | `sanitizers` | turns off the leak check of sanitizers |
@@ -44,6 +45,7 @@ pub mod computations;
 pub mod containers;
 pub mod delays;
 pub mod disks;
+pub mod disturbances;
 pub mod failpoints;
 pub mod faults;
 mod forks;

@@ -65,6 +65,7 @@ use super::{
         computations::Computations,
         containers::ContainerSources,
         delays::Delays,
+        disturbances::Disturbances,
         faults::Faults,
         invariants::{self, InvariantQueries},
         logs::Logs,
@@ -123,6 +124,7 @@ pub struct World<'a> {
     programs: Programs,
     logs: Logs,
     faults: Faults,
+    disturbances: Disturbances,
     addresses: Addresses,
     /// The thread delays that the plan injects.
     delays: Delays,
@@ -200,6 +202,7 @@ impl<'a> World<'a> {
             clients_paused_until_ns: 0,
             logs: Logs::default(),
             faults: Faults::default(),
+            disturbances: Disturbances::new(run.system.nodes.len()),
             addresses: Addresses::default(),
             clients: Clients::default(),
             replica_reads: ReplicaReads::default(),
@@ -421,8 +424,8 @@ impl<'a> World<'a> {
 
     /// Borrows the servers together with the other parts that their methods need.
     fn servers_with_context(&mut self) -> (&mut Servers, servers::ExitContext<'_, 'a>) {
-        let Self { run, programs, logs, faults, servers, .. } = self;
-        (servers, servers::ExitContext { run, programs, logs, faults })
+        let Self { run, programs, logs, faults, disturbances, servers, .. } = self;
+        (servers, servers::ExitContext { run, programs, logs, faults, disturbances })
     }
 
     /// Borrows the background queries of invariants together with the other parts that their methods need.

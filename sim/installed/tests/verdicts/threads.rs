@@ -10,6 +10,7 @@ use crate::{
 };
 
 const KILL: &str = "{ at = '1s', do = 'kill', node = 'db', down = '10ms' }";
+const PAUSE: &str = "{ at = '0s', do = 'pause', node = 'db', for = '10ms' }";
 
 fn panic_with(message: &str) -> String {
     format!("\nthread 'worker' (7) panicked at src/log.rs:3:5:\n{message}\n")
@@ -44,7 +45,7 @@ fn a_survived_panic_fails_unless_it_is_known() {
 }
 
 #[test]
-fn a_thread_may_give_up_on_an_injected_error_or_a_lost_peer() {
+fn a_thread_may_give_up_on_an_injected_error() {
     let writes = "while echo a > file; do sleep 0.1; done; sleep 2";
     let step = "{ on = { fact = 'calls', call = 'open', of = 'file' }, within = '1s', do = 'failed-call' }";
     let message = "cannot save: No space left on device";
@@ -52,15 +53,13 @@ fn a_thread_may_give_up_on_an_injected_error_or_a_lost_peer() {
     expect(replay(writes, &report, "", step), 0, &[notice(message)]);
     expect(replay("true", &report, "", KILL), 1, &[CauseEnds(message)]);
     expect(replay(writes, &(report + &panic_with("no term")), "", step), 1, &[CauseEnds("no term")]);
-    expect(replay("true", &panic_with("Broken pipe"), "", KILL), 0, &[notice("Broken pipe")]);
 }
 
 #[test]
 fn a_lost_peer_explains_no_panic_in_a_healthy_cluster() {
     let later = |message, steps| replay("sleep 1.5", &panic_with(message), "", steps);
-    let pause = "{ at = '0s', do = 'pause', node = 'db', for = '10ms' }";
-    expect(later("Broken pipe", pause), 0, &[notice("Broken pipe")]);
-    expect(later("the pipeline is empty", pause), 1, &[CauseEnds("the pipeline is empty")]);
+    expect(later("Broken pipe", PAUSE), 0, &[notice("Broken pipe")]);
+    expect(later("the pipeline is empty", PAUSE), 1, &[CauseEnds("the pipeline is empty")]);
     expect(later("the lock timed out", ""), 1, &[CauseEnds("the lock timed out")]);
 }
 
@@ -77,13 +76,35 @@ fn an_uncaught_exception_fails_unless_its_thread_lost_a_peer() {
     ] {
         let signs = [Fingerprint("programs-go-on/panicked/db: "), Sign::Cause("term")];
         expect(replay("true", &report.replace("ERROR", bug), "", KILL), 1, &signs);
-        expect(replay("true", &report.replace("ERROR", lost_peer), "", KILL), 0, &[Passed(1)]);
+        expect(replay("sleep 2.5", &report.replace("ERROR", lost_peer), "", PAUSE), 0, &[Passed(1)]);
+        expect(replay("sleep 2.5", &report.replace("ERROR", lost_peer), "", ""), 1, &signs[..1]);
     }
     let wrapped = java.replace("ERROR", "java.lang.RuntimeException: no term");
     let excused = format!("{wrapped}Caused by: {refused}\n");
-    expect(replay("true", &excused, "", KILL), 0, &[notice(refused)]);
-    expect(replay("true", &(wrapped.clone() + &excused), "", KILL), 1, &[Sign::Cause("term")]);
+    expect(replay("sleep 2.5", &excused, "", PAUSE), 0, &[notice(refused)]);
+    expect(replay("sleep 2.5", &(wrapped.clone() + &excused), "", PAUSE), 1, &[Sign::Cause("term")]);
     expect(replay("true", &wrapped, "'no term'", KILL), 0, &[Passed(1)]);
+}
+
+#[test]
+fn only_a_recent_fault_that_can_hit_a_connection_excuses_its_failure() {
+    let kill = |node| format!("{{ at = '0s', do = 'kill', node = '{node}', down = '1s' }}");
+    let stranger = "{ at = '0s', do = 'pause', node = 'other', for = '1s' }".to_owned();
+    for (steps, seconds, error, status) in [
+        (kill("other"), 5, "Connection refused", 0),
+        (kill("other"), 20, "Connection refused", 1),
+        (kill("other"), 20, "Connection timed out", 0),
+        (kill("db"), 5, "Connection refused", 1),
+        (stranger, 5, "Connection refused", 1),
+    ] {
+        let folder = Folder::new("");
+        folder.write("report", &panic_with(error));
+        let system = format!(
+            "[node.db]\ncommand = 'sleep {seconds}; cat /here/report; exec sleep 1d'\nready = 'true'\n\
+             [node.other]\ncommand = 'exec sleep 1d'\nready = 'true'\n[run]\ntime = '25s'"
+        );
+        folder.expect(&system, &steps, status, if status == 0 { notice(error) } else { CauseEnds(error) });
+    }
 }
 
 #[test]

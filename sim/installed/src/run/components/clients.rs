@@ -62,6 +62,8 @@ pub struct Clients {
     /// later forgets which machines have talked.
     ever_contacted_node: bool,
     successes: Successes,
+    /// The machines on which a client has ended since the last call of `take_ended_hosts`.
+    ended_hosts: Vec<usize>,
 }
 
 /// One client program that the run started, and what its output has revealed so far.
@@ -289,12 +291,23 @@ impl Clients {
         let client = self.get_mut(id);
         client.exit.get_or_insert(ClientExit::Killed);
         run.cluster.kill_program(client.program);
+        self.note_end(id);
     }
 
     /// Records that a client's program exited. Returns true if it did so by itself, and false if the run killed it.
     pub fn note_exit(&mut self, id: ClientId, status: ExitStatus) -> bool {
+        self.note_end(id);
         let exit = self.get_mut(id).exit.get_or_insert(ClientExit::Exited(status));
         matches!(exit, ClientExit::Exited(_))
+    }
+
+    fn note_end(&mut self, id: ClientId) {
+        self.ended_hosts.push(self.get(id).host);
+    }
+
+    /// Returns the machines on which a client has exited or was killed since the last call.
+    pub fn take_ended_hosts(&mut self) -> Vec<usize> {
+        std::mem::take(&mut self.ended_hosts)
     }
 
     /// Whether any client has exchanged bytes with any node in this run. Traffic from the machine that runs admin

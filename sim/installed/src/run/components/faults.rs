@@ -194,6 +194,23 @@ impl Faults {
         self.active.keys().copied()
     }
 
+    /// Returns the machines that the active faults slow down, or whose links they affect.
+    pub fn affected_hosts(&self) -> Vec<usize> {
+        let mut hosts = Vec::new();
+        for fault in self.active.values() {
+            match fault {
+                ActiveFault::Cuts(cuts) => hosts.extend(cuts.iter().flat_map(|(from, to)| [from, to])),
+                ActiveFault::SlowLink(from, to, _) => hosts.extend([from, to]),
+                ActiveFault::Pause(node)
+                | ActiveFault::DiskFull(node, _)
+                | ActiveFault::DiskStall(node, _)
+                | ActiveFault::Hold(Hold { node, .. })
+                | ActiveFault::Failpoint(node) => hosts.push(*node),
+            }
+        }
+        hosts
+    }
+
     /// Whether a `disk-full` step is currently in effect on the node.
     pub fn is_disk_full(&self, node: usize) -> bool {
         self.active.values().any(|fault| matches!(fault, ActiveFault::DiskFull(full_node, _) if *full_node == node))

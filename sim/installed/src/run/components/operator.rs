@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     facts::{Fact, frozen::FrozenText as _},
-    log_tail::names_network_error,
+    log_tail::NetworkError,
     run::state::{CommandError, NoEffect, RunState, Stop},
     spec::{operator::Command, steps::ARGUMENTS, terms::ExcuseTerm},
 };
@@ -304,7 +304,7 @@ pub fn has_found_violation(
 
     let has_crashed = programs.exit_code(program).is_some_and(|code| CRASH_CODES.contains(&code))
         || programs.exit_signal(program).is_some_and(|signal| CRASH_CODES.contains(&(128 + signal)));
-    let is_final = run.system.operator.admins[admin].may_refuse && !names_network_error(&error.to_string());
+    let is_final = run.system.operator.admins[admin].may_refuse && NetworkError::named_in(&error.to_string()).is_none();
     programs.exit_code(program) == Some(VIOLATION_EXIT_CODE)
         || (has_crashed && (is_final || !run.system.excuses_panics))
 }

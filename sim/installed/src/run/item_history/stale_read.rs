@@ -106,7 +106,8 @@ fn new_log_lines(run: &RunState<'_>, mask: &Mask, since_ns: u64, until_ns: u64) 
     for entry in run.journal.entries() {
         let Body::Node(Fact::Log { line }) = &entry.body else { continue };
         let is_in_run = (run.faults_began_ns()..=until_ns).contains(&entry.at_ns);
-        if !is_in_run || !run.machines.nodes().contains(&entry.host) || log_tail::names_network_error(line) {
+        if !is_in_run || !run.machines.nodes().contains(&entry.host) || log_tail::NetworkError::named_in(line).is_some()
+        {
             continue;
         }
         if seen.insert((entry.host, log_tail::cause_with_files(line))) && entry.at_ns >= since_ns {

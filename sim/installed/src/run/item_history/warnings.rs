@@ -37,7 +37,7 @@ pub fn find_new<'j>(run: &'j RunState<'_>, first_fault_ns: u64, failed_ns: u64) 
             continue;
         }
         // Every fault breaks connections, so these errors say nothing about the damage.
-        if log_tail::names_network_error(line) {
+        if log_tail::NetworkError::named_in(line).is_some() {
             continue;
         }
         let wording = log_tail::cause_with_files(line);

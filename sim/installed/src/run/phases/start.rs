@@ -430,7 +430,9 @@ pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Result<(), NotR
         _ => return Ok(world.is_listening(node)),
     };
     let program = world.servers().shell_program(world.run(), node, command);
+    world.note_hang_up(node);
     let result = world.run_command(node, &program, READY_COMMAND_TIMEOUT)?;
+    world.note_hang_up(node);
     Ok(result.map(drop).map_err(|source| NotReady::CommandFailed { command: display_line(command), source }))
 }
 

@@ -102,11 +102,13 @@ impl World<'_> {
     /// Removes a node and its disk from the system, for an admin procedure's `lose` step.
     pub fn lose_node(&mut self, node: usize) -> Result<(), Stop> {
         self.logs.read_files_before_exit(&mut self.run, node)?;
+        self.disturbances.note_loss(node, self.run.now_ns());
         self.servers.lose_node(&mut self.run, node)
     }
 
     /// Removes a node with a corrupted file from the system. Stops the run if it was the last node that stored data.
     pub fn abandon_damaged_node(&mut self, node: usize) -> Result<(), Stop> {
+        self.disturbances.note_loss(node, self.run.now_ns());
         self.servers.abandon_damaged_node(&mut self.run, node)
     }
 
@@ -309,6 +311,11 @@ impl World<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Notes that a client or a readiness probe on `host` may drop a connection now.
+    pub fn note_hang_up(&mut self, host: usize) {
+        self.disturbances.note_hang_up(host, self.run.now_ns());
     }
 
     /// Pauses or resumes all client machines. Resuming has no effect while a workload needs the clients to stay paused.

@@ -71,6 +71,7 @@ pub fn subscribe(run: &mut RunState<'_>) {
 /// calls this each time the programs have run.
 pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     // Update the parts that poll counters and ports.
+    world.disturbances.observe(&mut world.run, &world.faults, &world.servers);
     let operations_begun = world.clients.operations_begun();
     world.faults.update_throttle(&mut world.run, operations_begun);
     world.pairs.note_client_work(&world.run, &world.faults, &world.servers, operations_begun);
@@ -93,6 +94,9 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     world.logs.poll_files(&mut world.run, includes_partial_lines)?;
 
     // React to servers that crashed, exited or became ready.
+    for host in world.clients.take_ended_hosts() {
+        world.note_hang_up(host);
+    }
     let (servers, mut context) = world.servers_with_context();
     servers.poll_crash_reports(&mut context);
     servers.poll_thread_failures(&mut context);

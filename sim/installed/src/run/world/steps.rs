@@ -92,6 +92,7 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         let node = node.filter(|_| !LINK_FAULTS.contains(&kind));
         world.run.event_feed.add_fault(first_effect, node, began_ns, position, action);
         world.faults.note_fault(&mut world.run, action.kind());
+        world.disturbances.note_fault(&mut world.run, action, node);
         world.notify_workloads(Notification::Fault);
     }
     // Steps that only wait or query would clutter the timeline.

@@ -287,8 +287,10 @@ impl Servers {
     fn handle_survived_crash(&mut self, context: &mut ExitContext<'_, '_>, node: usize, report: &CrashReport) {
         // A node is allowed to stop responding after a step damaged one of its files.
         let is_damaged = context.run.is_excused(node, Excused::Silence);
+        let has_given_up =
+            report.gives_up() && report.network_error().is_none_or(|error| self.may_lack_peer(context, node, error));
         if !is_damaged
-            && (!report.gives_up() || harness::failure::reports_broken_state(report.error()))
+            && (!has_given_up || harness::failure::reports_broken_state(report.error()))
             && self.injected_cause(context, node, ExitManner::of_crash(Some(report)), report.error()).is_none()
         {
             let reason = Some(report.error());

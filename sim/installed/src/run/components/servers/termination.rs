@@ -28,6 +28,7 @@ use crate::{
     run::{
         components::{
             calls,
+            disturbances::Disturbances,
             faults::Faults,
             logs::{Logs, READ_ONLY_ERROR},
             programs::{Programs, fail_command_not_found, is_command_not_found},
@@ -70,6 +71,7 @@ pub struct ExitContext<'w, 'a> {
     pub programs: &'w Programs,
     pub logs: &'w mut Logs,
     pub faults: &'w Faults,
+    pub disturbances: &'w Disturbances,
 }
 
 impl Servers {
@@ -235,7 +237,8 @@ impl Servers {
         /// A shell adds this to the number of the signal that killed its command.
         const SIGNAL_STATUS_BASE: i32 = 128;
 
-        let is_own_error = |line: String| log_tail::reports_error(&line) && !log_tail::names_network_error(&line);
+        let is_own_error =
+            |line: String| log_tail::reports_error(&line) && log_tail::NetworkError::named_in(&line).is_none();
         let has_logged_error = context.logs.has_logged_error_since(node, self.by_node[node].stop_requested_ns)
             && context.logs.last_error_line(node).is_some_and(is_own_error);
         status.code().is_some_and(|code| (1..SIGNAL_STATUS_BASE).contains(&code))

@@ -8,10 +8,10 @@ use super::{ExitContext, Servers, crashes::Termination, excuses::ExitManner, wit
 use crate::{
     check::PROGRAMS_GO_ON,
     facts::{excuse::Excused, frozen},
-    log_tail::{self, ThreadFailure},
+    log_tail::{self, NetworkError, ThreadFailure},
     run::{
         components::{calls, failpoints},
-        state::{Phase, RunState},
+        state::RunState,
     },
     spec::terms::Notice,
 };
@@ -59,7 +59,6 @@ impl Servers {
                         && failpoints::current(context.run, node).is_some() => {}
                 ThreadFailure::Panic { message, .. }
                     if context.run.system.excuses_panics
-                        && (may_lack_peer(context) || !log_tail::names_network_error(&message))
                         && self.has_given_up(context, node, ExitManner::Crash, &message) =>
                 {
                     self.by_node[node].tolerated_panic_start = Some(context.run.start_count(node));
@@ -109,7 +108,9 @@ impl Servers {
     fn is_exception_excused(&self, context: &mut ExitContext<'_, '_>, node: usize, error: &str) -> bool {
         let is_injected = calls::is_injected_exception(error, error);
         let manner = if is_injected { ExitManner::InjectedException } else { ExitManner::OtherException };
-        END_OF_STREAM_ERRORS.iter().any(|name| error.contains(name)) && !harness::failure::reports_broken_state(error)
+        END_OF_STREAM_ERRORS.iter().any(|name| error.contains(name))
+            && !harness::failure::reports_broken_state(error)
+            && self.may_lack_peer(context, node, NetworkError::Closed)
             || self.has_given_up(context, node, manner, error)
     }
 
@@ -118,7 +119,8 @@ impl Servers {
     fn has_given_up(&self, context: &mut ExitContext<'_, '_>, node: usize, manner: ExitManner, message: &str) -> bool {
         let may_lack_thread =
             !self.is_up(node) || self.by_node[node].tolerated_panic_start == Some(context.run.start_count(node));
-        let has_lost_peer = log_tail::names_network_error(message)
+        let has_lost_peer = NetworkError::named_in(message)
+            .is_some_and(|error| self.may_lack_peer(context, node, error))
             && !calls::reports_unintended_crash(message)
             && !harness::failure::reports_broken_state(message);
         let is_damaged = context.run.is_excused(node, Excused::Silence);
@@ -126,6 +128,11 @@ impl Servers {
             || has_lost_peer
             || is_damaged
             || self.injected_cause(context, node, manner, message).is_some()
+    }
+
+    /// Whether a connection of the node may have failed through no fault of its server, or because that is stopping.
+    pub(super) fn may_lack_peer(&self, context: &mut ExitContext<'_, '_>, node: usize, error: NetworkError) -> bool {
+        !self.is_up(node) || context.disturbances.explain(context.run, node, error)
     }
 
     /// Stores a panic for the end of the run.
@@ -160,11 +167,6 @@ impl Servers {
             self.withhold(run, node, Sign::Panic, at_ns, how);
         }
     }
-}
-
-/// Whether a peer may be unreachable. In a healthy cluster, a panic with words such as `timed out` has another cause.
-fn may_lack_peer(context: &ExitContext<'_, '_>) -> bool {
-    context.run.phase() == Phase::Start || context.faults.any_injected()
 }
 
 pub(super) fn is_follow_up(message: &str) -> bool {
