@@ -13,7 +13,13 @@ pub const SLOW_FACTOR: u32 = 4;
 pub const DOUBLINGS_MAX: u32 = 3;
 
 /// The most slow calls of one client. Each makes the search for an order more expensive.
-pub const SLOW_CALLS_MAX: usize = 8;
+const SLOW_CALLS_MAX: usize = 8;
+
+/// Whether a client with `count` slow calls cancels the oldest, which has this `age`. The run must first have had the
+/// `recovery` time to judge that call, and counts it on another clock.
+pub fn cancels_oldest(count: usize, age: Duration, recovery: Duration) -> bool {
+    count >= SLOW_CALLS_MAX && age >= 2 * recovery
+}
 
 /// Creates the user's client.
 pub type Connect<F> = Box<dyn Fn(Env<F>, Vec<String>) -> Box<dyn Registers> + Send + Sync>;

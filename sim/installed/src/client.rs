@@ -54,6 +54,14 @@ pub struct ClientConfig {
     pub orders: Option<Vec<Order>>,
 }
 
+impl ClientConfig {
+    /// Returns how long a command may run that does not wait by design.
+    fn patience(&self) -> Duration {
+        let requested = std::env::var(orders::PATIENCE_VARIABLE).ok().and_then(|nanos| nanos.parse().ok());
+        self.timeout.max(Duration::from_nanos(requested.unwrap_or(0)))
+    }
+}
+
 /// The user's shell command for each operation that the built-in client can perform.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
@@ -187,7 +195,7 @@ fn execute_key_operation(
     };
 
     print_event("invoke", argument.clone(), None)?;
-    let result = run_command(command, &environment, config.timeout)?;
+    let result = run_command(command, &environment, config.patience())?;
     match &result {
         Ok(output) => {
             let response = output.stdout.trim_end_matches(['\r', '\n']);

@@ -79,7 +79,9 @@ use self::{
     long_rounds::Pace,
     operations::OperationLoader,
     recordings::{Recordings, RecordingsView},
-    settings::{generate_admin_knobs, generate_general_knobs, generate_survival_knobs, set_workload},
+    settings::{
+        generate_admin_knobs, generate_calm_knob, generate_general_knobs, generate_survival_knobs, set_workload,
+    },
     situation::Situation,
     survival::PlanKind,
 };
@@ -125,7 +127,8 @@ const PLACEHOLDER_SYSTEM: &str = "node.server.command = 'sleep infinity'";
 
 /// Search features that `compare` turns off, so that both builds run the same steps. Their steps would depend on how
 /// fast the system is, or be unknown to an earlier release.
-const DISABLED_FOR_COMPARE: [SearchPart; 3] = [SearchPart::HotLoads, SearchPart::Checks, SearchPart::FailedCalls];
+const DISABLED_FOR_COMPARE: [SearchPart; 4] =
+    [SearchPart::HotLoads, SearchPart::Checks, SearchPart::FailedCalls, SearchPart::CalmPeriods];
 
 /// The plan steps that wait for the system may outlast the system file's `time` by this many times that `time`.
 const OVERTIME_FACTOR: u64 = 5;
@@ -341,6 +344,7 @@ impl Planner {
         (turn.family.definition().add_steps)(&mut builder, &mut plan, &turn);
         generate_late_knobs(&mut plan, &builder, request.root, &turn);
         set_workload(&mut plan, position, request.admin);
+        generate_calm_knob(&mut plan, &system, position, request.subject.is_some());
 
         // Looking for the focus words may perform further recording runs, so it comes before their results are read.
         let mut evidence = match turn.variant(&builder.recordings) {

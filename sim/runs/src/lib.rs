@@ -16,6 +16,7 @@
 //! | [`event`] | the events that checkers see, and event files |
 //! | [`check`] | the checker framework |
 //! | [`recorder`] | passes each event of a run to checkers, triggers and waiting steps |
+//! | [`open_calls`] | finds a call that gets no answer without a fault |
 //! | [`trigger`] | counts the events that a run must reach to count as a pass |
 //! | [`evidence`] | counters for what runs did and checked |
 //! | [`limits`] | the kinds of bugs that a pass does not rule out |
@@ -55,6 +56,7 @@ pub mod known;
 pub mod limits;
 pub mod list;
 pub mod migrate;
+pub mod open_calls;
 pub mod outcome;
 pub mod plan;
 pub mod recorder;

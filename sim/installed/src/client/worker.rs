@@ -131,7 +131,8 @@ impl<'a> Worker<'a> {
 
         print_line(json!(Notice::Calls { f: function, value: argument.clone() }))?;
         let command = self.command(function).unwrap_or_default();
-        let result = run_command(command, &environment, self.config.timeout)?.map(|output| output.stdout);
+        let timeout = if function.may_block() { self.config.timeout } else { self.config.patience() };
+        let result = run_command(command, &environment, timeout)?.map(|output| output.stdout);
 
         let (answer, value) = match (&result, function) {
             (Ok(output), Function::Take) => (Completion::Ok, split_message_and_receipt(output).0.into()),

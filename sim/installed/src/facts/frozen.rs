@@ -102,6 +102,11 @@ impl NoRecovery {
         Self { sentence: format!("although all faults have ended, {reason}"), reason }
     }
 
+    /// A call has stayed open for the `recovery` time without a fault.
+    pub fn call_hangs() -> Self {
+        Self { sentence: "a call gets no answer".to_owned(), reason: "no fault is active".to_owned() }
+    }
+
     /// Returns a copy with `change` applied to its texts, for example to mask secrets.
     pub fn map_texts(&self, change: impl Fn(&str) -> String) -> Self {
         Self { sentence: change(&self.sentence), reason: change(&self.reason) }
@@ -162,6 +167,9 @@ pub fn not_part_of(other: &str) -> String {
 }
 
 // Failed commands.
+
+/// The error of a call whose client has gone on without its result.
+pub const SLOW_CALL: &str = "no answer in time";
 
 /// Stands in for the output of a failed command that printed nothing, in fingerprints.
 pub const NO_OUTPUT: &str = "it printed nothing";

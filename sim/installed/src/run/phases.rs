@@ -18,6 +18,8 @@
 //! | `server_recovery` | waits until all servers are ready and stay up |
 //! | `last_calls` | requires a client function to work after the faults |
 //! | `last_start` | watches each server for a while after its last start |
+//! | `calm_period` | lets fresh clients work after all faults and checks |
+//! | `open_calls` | reports a call that stays open without a fault |
 //! | `endless_loops` | reports a server that is stuck in an endless loop |
 //! | `sweep` | tests power losses at earlier crash points, after all other checks have passed |
 //! | `sufficiency` | decides whether a run tested enough to count as a pass |
@@ -28,6 +30,7 @@
 //! | `event_invariants` | passes the events to the invariants that read them, after the run |
 //! | `costs` | counts messages, disk calls and system calls |
 
+pub mod calm_period;
 mod costs;
 mod early_end;
 pub mod endless_loops;
@@ -39,6 +42,7 @@ pub mod last_calls;
 mod last_start;
 mod load_limit;
 pub mod loss;
+pub mod open_calls;
 mod procedures;
 pub mod recovery;
 mod releases;
@@ -58,7 +62,7 @@ use super::{
     state::Stop,
     world::{World, workload::Stage},
 };
-use crate::check::unstated;
+use crate::{check::unstated, spec::knobs};
 
 pub use self::{
     early_end::closing_steps_start,
@@ -86,7 +90,13 @@ pub fn run_all_phases(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> Result
     run_through_fault_phase(world, inputs)?;
     recovery::verify_recovery(world, inputs.disks)?;
     last_start::watch_servers(world)?;
-    world.run_stage(Stage::AfterLastStart)
+    world.run_stage(Stage::AfterLastStart)?;
+
+    open_calls::await_answers(world)?;
+    if world.plan().knobs.get(knobs::CALM_CALLS) > 0 {
+        world.run_stage(Stage::CalmPeriod)?;
+    }
+    open_calls::require_answers(world)
 }
 
 /// Runs a plan until its faults and admin procedures have ended, without the recovery and the final checks. Does

@@ -134,6 +134,23 @@ pub fn generate_admin_knobs(plan: &mut Plan<Installed>, system: &SystemFile, str
     }
 }
 
+/// Gives some plans a calm period, with about as many calls as the fault phase. `position` counts the plans of a
+/// scenario from 1. The first plan of `faults` has one, because even the shortest search runs it.
+pub fn generate_calm_knob(plan: &mut Plan<Installed>, system: &SystemFile, position: u64, has_subject: bool) {
+    /// It shares no factor with the cycles of the families, so each family gets its turn.
+    const PLANS_PER_CALM_PERIOD: u64 = 11;
+    const FIRST_WITH_SUBJECT: u64 = 4;
+    const CALLS_MIN: u64 = 120;
+    const CALLS_MAX: u64 = 300;
+
+    let is_due = position % PLANS_PER_CALM_PERIOD == if has_subject { FIRST_WITH_SUBJECT } else { 1 };
+    let has_calls = system.client.has_program() || !system.workload_tables.is_empty();
+    if is_due && has_calls && system.searches_with(SearchPart::CalmPeriods) {
+        let usual = (system.limits.time.0 / system.client.every.0.max(1)).saturating_mul(system.client.count);
+        plan.knobs.set(knobs::CALM_CALLS, usual.clamp(CALLS_MIN, CALLS_MAX));
+    }
+}
+
 /// Sets the knobs for a plan that compares the output of a `survives` invariant before and after faults.
 pub fn generate_survival_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream) {
     plan.knobs.set(knobs::SETTLED, true);

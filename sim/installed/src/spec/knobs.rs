@@ -237,4 +237,7 @@ knobs_with_usage! {
     /// If not 0, the clients pause after this many operations while a `work` step is only waiting for other steps.
     LOAD "load": u64 = 0, 0 => 1000,
         is_fault: false, expected_for: [];
+    /// The number of calls that fresh clients of each workload make after all faults and checks.
+    CALM_CALLS "calm-calls": u64 = 0, 0 => 100_000,
+        is_fault: false, expected_for: [];
 }

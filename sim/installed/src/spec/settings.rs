@@ -31,7 +31,7 @@ harness::closed_list! {
         Always = "always",
     }
     /// A feature of the search (the generator of random plans) that the `without` key in `[run]` can turn off.
-    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|early-ends|crash-points|overlapping-work|rotations|checks|hot-loads|idling|forks|thread-holds|split-writes|duplicates|rounds|sweeps|delays|failed-calls|long-holds|lags-and-overlaps" {
+    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|early-ends|crash-points|overlapping-work|rotations|checks|hot-loads|idling|forks|thread-holds|split-writes|duplicates|rounds|sweeps|delays|failed-calls|long-holds|lags-and-overlaps|calm-periods" {
         /// Syncs take simulated time, instead of being instant.
         SlowSyncs = "slow-syncs",
         /// Faults are combined: one is injected while another is still active, or right after it.
@@ -76,6 +76,8 @@ harness::closed_list! {
         LongHolds = "long-holds",
         /// A third of a cluster's plans let a machine lag, or let operations overlap.
         LagsAndOverlaps = "lags-and-overlaps",
+        /// In some plans, fresh clients work after all faults and checks, and each call must get an answer.
+        CalmPeriods = "calm-periods",
     }
 }
 

@@ -76,6 +76,11 @@ pub enum Function {
 }
 
 impl Function {
+    /// Whether a call may wait by design: for a message, for a new entry, or for the end of a lease.
+    pub fn may_block(self) -> bool {
+        matches!(self, Self::Take | Self::Follow | Self::Acquire)
+    }
+
     /// Returns the functions that make up a kind of workload. The first one is the one that writes.
     pub fn for_workload(kind: Kind) -> &'static [Self] {
         match kind {

@@ -39,7 +39,8 @@ fn crash_points(found: &Outcome) -> Vec<&Value> {
 fn the_first_plans_are_cheap() {
     let folder = Folder::new(&format!("{CLUSTER}{}", CLIENT.replace("10s", "8s")));
     // Each text shows that the seed still has its family. The limits are about one and a half times today's costs.
-    for (seed, text, events_max) in [(1, "\"time\"", 40_000), (3, "file-renamed", 75_000)] {
+    // Half of the first seed's cost is its calm period.
+    for (seed, text, events_max) in [(1, "\"time\"", 80_000), (3, "file-renamed", 75_000)] {
         assert_cheap(&folder, seed, text, events_max);
     }
 }

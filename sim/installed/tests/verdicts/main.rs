@@ -56,6 +56,7 @@ mod mounts;
 mod needs;
 mod network;
 mod obligations;
+mod open_calls;
 mod operator;
 mod outcome;
 mod overlaps;

@@ -22,6 +22,7 @@ use harness::{
 use super::{
     Me, assertions, obligations,
     operator::Operator,
+    recovery,
     registers::{Client, Workload},
     steady::Samples,
     system::{Declared, installed},
@@ -39,7 +40,7 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     let mut config = RunConfig::of(plan);
     config.describe_frame = |_, frame| message_kind::<F>(frame).unwrap_or_default().to_owned();
     // Each step may wait for each node, and the recovery for each key.
-    let waits = (plan.steps.len() * config.nodes.len()) as u64 + cluster.keys + harness::run::PATIENCE_FACTOR;
+    let waits = (plan.steps.len() * config.nodes.len()) as u64 + cluster.keys + 2 * harness::run::PATIENCE_FACTOR;
     config.limit += times.patience.duration() * waits as u32;
     if !cluster.operations.is_empty() {
         config = config.with_process(OPERATOR);
@@ -50,7 +51,8 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     let mut outcome = crate::run::run(plan, options, &config, move |run: Run<Declared<F>>| {
         shared.get_or_init(|| (run.recorder.clone(), obligations::watch_messages(&run)));
         assertions::watch(&run);
-        let (runner, (workload, samples, keeps_majority)) = (Runner::with_times(&run, times), Default::default());
+        let (runner, (samples, keeps_majority)) = (Runner::with_times(&run, times), Default::default());
+        let workload = Arc::new(Workload::new(recovery::limit(&run.plan)));
         let operator = Operator::new(runner.clone());
         runner::phases(Arc::new(Running {
             cluster,
@@ -156,6 +158,9 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
                 .start(name, move |handle, env| Client::new(runner.clone(), workload.clone(), handle, env).work());
         };
 
+        if installed::<F>().is_node(name) {
+            self.workload.disturb(self.runner.run.sim.true_ns());
+        }
         let Body::Task(main) = &group.body else { unreachable!("the command line refuses other groups") };
         let (nodes, traced_run) = (setup.node_names(), self.cluster.has_traced_facts.then(|| self.runner.run.clone()));
         let mut founders = peers.clone();
@@ -187,6 +192,7 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
         if !ends_fault {
             self.limit_outages(action, steps)?;
             self.runner.run.recorder.with_state(|state| state.on_fault());
+            self.workload.disturb(self.runner.run.sim.true_ns());
         }
         Ok(())
     }

@@ -75,6 +75,7 @@ pub(super) fn random<F: Facts>(
         let pause = random::time(stream, Nanos(horizon.0 / 800), Nanos(horizon.0 / 40));
         plan.knobs.set(registers::KEYS, log_uniform(stream, 1, cluster.keys).max(stream.range(1..=cluster.keys)));
         add_load(&mut plan, pause, stream);
+        registers::add_calm_period(&mut plan);
     }
     plan
 }

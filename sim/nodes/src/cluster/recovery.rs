@@ -4,9 +4,13 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use env::event::Facts;
-use harness::{check::Violation, plan::Nanos, run::Failure, verdict::Class};
+use harness::{Plan, check::Violation, plan::Nanos, run::Failure, verdict::Class};
 
-use super::{hooks::Running, observed::Goal};
+use super::{
+    hooks::Running,
+    observed::Goal,
+    system::{Declared, installed},
+};
 use crate::runner::{knobs, progress};
 
 /// A property counts as periodic if it had a result within this time before the end of the recording run's steps.
@@ -29,8 +33,20 @@ impl<F: Facts> Running<F> {
         self.await_ready_facts().await;
         self.await_listeners().await;
         self.await_steady_activity().await;
-        self.await_goals().await?;
+        let goals = self.await_goals().await;
+        self.require_answers();
+        goals?;
         self.require_valid_guards()
+    }
+
+    /// Fails the run if a call has stayed open for the recovery time without a fault.
+    fn require_answers(&self) {
+        let (sim, watched) = (&self.runner.run.sim, self.workload.watched.lock());
+        let Some(call) = watched.overdue() else { return };
+        let client = sim.processes().into_iter().find(|process| process.id() == call.key.0);
+        let detail = watched.describe(call, client.expect("the client is a process").name(), 0);
+        drop(watched);
+        self.fail(progress::CHECK, "no-answer", detail);
     }
 
     fn require_valid_guards(&self) -> Result<(), Failure> {
@@ -52,8 +68,7 @@ impl<F: Facts> Running<F> {
     }
 
     fn recovery_limit(&self) -> Nanos {
-        let in_plan = Some(knobs::get(&self.runner.run.plan, knobs::RECOVERS_WITHIN)).filter(|it| *it > Nanos::ZERO);
-        in_plan.or(self.cluster.recovery_limit()).unwrap_or(self.runner.times.patience)
+        limit(&self.runner.run.plan)
     }
 
     /// Waits until `is_met`, until the run has a violation, or for `limit` after the effects of the faults.
@@ -152,6 +167,12 @@ impl<F: Facts> Running<F> {
         let have_returned = !own.is_empty() && own.iter().all(|name| !self.runner.machine(name).process.is_running());
         if have_returned { &[] } else { &self.runner.run.plan.setup.must_report }
     }
+}
+
+/// Returns the time that a plan's cluster has for its recovery.
+pub(super) fn limit<F: Facts>(plan: &Plan<Declared<F>>) -> Nanos {
+    let in_plan = Some(knobs::get(plan, knobs::RECOVERS_WITHIN)).filter(|it| *it > Nanos::ZERO);
+    in_plan.or(installed::<F>().cluster.recovery_limit()).unwrap_or(plan.setup.times().patience)
 }
 
 fn has_passed(from_ns: u64, to_ns: u64, time: Duration) -> bool {

@@ -3,6 +3,8 @@
 //! A wrong reply is often a late one, such as after a failover. So a slow call runs on in a task of its own, while a
 //! fresh client takes over.
 
+mod calm_period;
+
 use std::{
     collections::VecDeque,
     sync::{
@@ -12,10 +14,11 @@ use std::{
     time::Duration,
 };
 
-use cluster::registers::{DOUBLINGS_MAX, Registers, SLOW_AFTER, SLOW_CALLS_MAX, SLOW_FACTOR};
+use cluster::registers::{DOUBLINGS_MAX, Registers, SLOW_AFTER, SLOW_FACTOR, cancels_oldest};
 use env::{Env, event::Facts};
 use harness::{
     evidence::{Row, Term},
+    open_calls::OpenCalls,
     plan::{Nanos, Ratio},
 };
 
@@ -23,7 +26,12 @@ use super::{
     linearizable::Operation,
     system::{Declared, installed},
 };
-use crate::{Handle, lock::Mutex, process::Task, runner::Runner};
+use crate::{
+    Handle, ProcessId,
+    lock::Mutex,
+    process::Task,
+    runner::{Runner, knobs},
+};
 
 harness::knobs! {
     /// The number of keys that clients use, up to the cluster's limit.
@@ -32,6 +40,8 @@ harness::knobs! {
     PAUSE "clients.pause": Nanos = Nanos::millis(50), Nanos::micros(100) => Nanos::secs(10);
     /// The share of operations that are writes.
     WRITES "clients.writes": Ratio = Ratio::percent(50), Ratio::ZERO => Ratio::ONE;
+    /// The number of further operations after the final reads and writes.
+    CALM_CALLS "clients.calm-calls": u64 = 0, 0 => 100_000;
 }
 
 /// The gap of a run in which a call was cancelled, or was still open at the end.
@@ -42,7 +52,6 @@ const NEVER_RETURNED: &str =
 const AGAIN: Duration = Duration::from_millis(50);
 
 /// The state that the clients of a run share.
-#[derive(Default)]
 pub(super) struct Workload {
     /// Whether the faults have ended.
     pub(super) is_ending: AtomicBool,
@@ -56,15 +65,57 @@ pub(super) struct Workload {
     /// The number of slow calls that are open, and of those that have returned.
     open_calls: AtomicU64,
     late_returns: AtomicU64,
+    /// The calls that no fault excuses, by their clients and numbers.
+    pub(super) watched: Mutex<OpenCalls<(ProcessId, u64)>>,
+}
+
+impl Workload {
+    /// `recovery` is the time for which a call may stay open without a fault.
+    pub(super) fn new(recovery: Nanos) -> Self {
+        Self {
+            is_ending: AtomicBool::new(false),
+            operations: AtomicU64::new(0),
+            final_steps: AtomicU64::new(0),
+            last_error: Mutex::default(),
+            fastest_success: Mutex::default(),
+            open_calls: AtomicU64::new(0),
+            late_returns: AtomicU64::new(0),
+            watched: Mutex::new(OpenCalls::new(recovery)),
+        }
+    }
+
+    /// Excuses the open calls, because a fault begins or a node starts.
+    pub(super) fn disturb(&self, now_ns: u64) {
+        let mut watched = self.watched.lock();
+        watched.advance(now_ns);
+        watched.disturb(now_ns);
+    }
+}
+
+/// Gives the first seeds a calm period, and some of the later ones.
+pub(super) fn add_calm_period<F: Facts>(plan: &mut harness::Plan<Declared<F>>) {
+    const FIRST_SEEDS: u64 = 5;
+    const SEEDS_PER_CALM_PERIOD: u64 = 17;
+    const CALLS: u64 = 240;
+
+    if plan.seed <= FIRST_SEEDS || plan.seed.is_multiple_of(SEEDS_PER_CALM_PERIOD) {
+        plan.knobs.set(CALM_CALLS, CALLS);
+    }
 }
 
 /// One client.
 pub(super) struct Client<F: Facts> {
     context: Arc<Context<F>>,
     connection: Option<Box<dyn Registers>>,
-    /// The number and the task of each slow call, the oldest first.
-    slow_calls: VecDeque<(u64, Task)>,
+    /// The oldest comes first.
+    slow_calls: VecDeque<SlowCall>,
     doublings: u32,
+}
+
+struct SlowCall {
+    number: u64,
+    began_ns: u64,
+    task: Task,
 }
 
 /// The parts of a client that its slow calls need.
@@ -110,6 +161,21 @@ impl<F: Facts> Client<F> {
             self.perform_on_all(keys, false).await;
         }
         self.perform_on_all(keys, true).await;
+        self.work_calmly(keys).await;
+        self.await_watched_calls().await;
+    }
+
+    /// Waits until the calls that no fault excuses have returned, or one is overdue.
+    async fn await_watched_calls(&mut self) {
+        let Context { runner, workload, env, .. } = &*self.context;
+        let latest_ns = runner.run.sim.true_ns();
+        while self.slow_calls.iter().any(|call| !call.task.is_finished())
+            && workload.watched.lock().awaits_call_from(latest_ns)
+        {
+            workload.final_steps.fetch_add(1, Relaxed);
+            env.sleep(runner.times.quiet / 4).await;
+            workload.watched.lock().advance(runner.run.sim.true_ns());
+        }
     }
 
     /// Repeats an operation on each key until it succeeds.
@@ -149,7 +215,7 @@ impl<F: Facts> Client<F> {
 
         let mut call = Box::pin(context.clone().call(connection, number, key, is_write));
         let slow_after = workload.fastest_success.lock().map_or(SLOW_AFTER, |it| SLOW_AFTER.max(it * SLOW_FACTOR));
-        let (began, is_final) = (env.now(), workload.is_ending.load(Relaxed));
+        let (began, began_ns, is_final) = (env.now(), runner.run.sim.true_ns(), workload.is_ending.load(Relaxed));
         for _ in 0..2_u64.saturating_pow(self.doublings) {
             if let Some((connection, result)) = env.timeout(slow_after, &mut call).await {
                 self.connection = Some(connection);
@@ -159,18 +225,21 @@ impl<F: Facts> Client<F> {
             }
         }
         self.doublings += 1;
-        self.leave_running(number, call);
+        self.leave_running(number, began_ns, call);
         Err(format!("no answer within {}s", env.now().since(began).as_secs()))
     }
 
-    /// Moves a call into a task. If there are too many, it cancels the oldest.
-    fn leave_running<T>(&mut self, number: u64, call: impl Future<Output = T> + Send + 'static) {
-        let workload = self.context.workload.clone();
-        self.slow_calls.retain(|(_, task)| !task.is_finished());
-        if self.slow_calls.len() == SLOW_CALLS_MAX
-            && let Some((oldest, task)) = self.slow_calls.pop_front()
-        {
+    /// Moves a call into a task. If there are too many, it may cancel the oldest.
+    fn leave_running<T>(&mut self, number: u64, began_ns: u64, call: impl Future<Output = T> + Send + 'static) {
+        let (runner, workload) = (&self.context.runner, self.context.workload.clone());
+        self.slow_calls.retain(|call| !call.task.is_finished());
+        let (count, now_ns) = (self.slow_calls.len(), runner.run.sim.true_ns());
+        let is_cancelled = |call: &mut SlowCall| {
+            cancels_oldest(count, Nanos(now_ns - call.began_ns).duration(), runner.times.patience.duration())
+        };
+        if let Some(SlowCall { number: oldest, task, .. }) = self.slow_calls.pop_front_if(is_cancelled) {
             task.abort();
+            workload.watched.lock().end(now_ns, |(_, number)| *number == oldest);
             workload.open_calls.fetch_sub(1, Relaxed);
             self.context.report(Operation::Fails { number: oldest, error: "the call never returned".to_owned() });
             self.context.note_missing_reply();
@@ -181,7 +250,7 @@ impl<F: Facts> Client<F> {
             workload.open_calls.fetch_sub(1, Relaxed);
             workload.late_returns.fetch_add(1, Relaxed);
         });
-        self.slow_calls.push_back((number, task));
+        self.slow_calls.push_back(SlowCall { number, began_ns, task });
     }
 }
 
@@ -196,7 +265,12 @@ impl<F: Facts> Context<F> {
     ) -> (Box<dyn Registers>, Result<(), String>) {
         let (value, began) = (is_write.then_some(number), self.env.now());
         self.report(Operation::Begins { number, key, value });
+        let (now_ns, call) = (|| self.runner.run.sim.true_ns(), (self.handle.id(), number));
+        if self.is_calm() {
+            self.workload.watched.lock().begin(call, if is_write { "write" } else { "read" }, now_ns());
+        }
         let answer = connection.perform(key, value).await;
+        self.workload.watched.lock().end(now_ns(), |other| *other == call);
         self.report(match &answer {
             Ok(found) => Operation::Succeeds { number, key, is_write, value: value.or(*found) },
             Err(error) => Operation::Fails { number, error: error.clone() },
@@ -206,6 +280,18 @@ impl<F: Facts> Context<F> {
             *fastest = Some(fastest.unwrap_or(took).min(took));
         }
         (connection, answer.map(drop))
+    }
+
+    /// Whether no fault is active, or can still delay a call.
+    fn is_calm(&self) -> bool {
+        let Self { runner, workload, .. } = self;
+        let loses_frames =
+            !workload.is_ending.load(Relaxed) && knobs::get(&runner.run.plan, knobs::NET_LOSS) > Ratio::ZERO;
+        !loses_frames
+            && !runner.has_active_faults()
+            && runner.run.recorder.with_state(|state| {
+                state.damaged_files.is_empty() && runner.has_outlived_faults(state.disturbed_ns.max(state.healed_ns))
+            })
     }
 
     fn report(&self, event: Operation) {

@@ -25,6 +25,7 @@ pub async fn phases<S: System>(hooks: Arc<dyn Hooks<S>>) -> Result<(), Failure> 
 async fn in_order<S: System>(hooks: Arc<dyn Hooks<S>>) -> Result<(), Failure> {
     let runner = hooks.runner();
     let steps = Steps::new(runner.run.clone(), Nemesis::new(hooks.clone()));
+    runner.steps.get_or_init(|| Arc::downgrade(&steps));
     let lasting = hooks.boot().await?;
     steps.begin();
     runner.run.sim.sleep(lasting).await;

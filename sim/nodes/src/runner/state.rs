@@ -5,7 +5,7 @@ use std::{
     future::Future,
     panic::Location,
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -18,6 +18,7 @@ use harness::{
     evidence::Row,
     limits::Limit,
     plan::Nanos,
+    system::Setup as _,
     verdict,
 };
 use tracing::Instrument as _;
@@ -56,6 +57,10 @@ pub struct Runner<S: System> {
     pub(super) open_expectations: Mutex<BTreeSet<usize>>,
     /// The position and the site of each step that has switched a failpoint on.
     pub(super) failpoint_steps: Mutex<Vec<(usize, String)>>,
+    /// The steps of the plan, if [`phases`](super::phases()) runs them.
+    pub(super) steps: OnceLock<Weak<Steps<S>>>,
+    /// The processes that should run, unless they are lost.
+    nodes: Vec<Arc<Machine>>,
 }
 
 impl<S: System> Runner<S> {
@@ -80,6 +85,7 @@ impl<S: System> Runner<S> {
         if run.recorder.with_targets(|_| ()).is_some() {
             run.sim.core.task_names.get_or_init(Mutex::default);
         }
+        let nodes = run.plan.setup.nodes().iter().filter_map(|name| machines.get(name).cloned()).collect();
         Arc::new(Self {
             run: run.clone(),
             times,
@@ -90,6 +96,8 @@ impl<S: System> Runner<S> {
             lingering_ns: AtomicU64::new(0),
             open_expectations: Mutex::default(),
             failpoint_steps: Mutex::default(),
+            steps: OnceLock::new(),
+            nodes,
         })
     }
 
@@ -111,6 +119,20 @@ impl<S: System> Runner<S> {
     /// Whether a step `pause-clients` lasts. Clients should then begin no operation.
     pub fn are_clients_paused(&self) -> bool {
         self.client_pauses.load(Relaxed) > 0
+    }
+
+    /// Whether a fault lasts, or a node is down or stopping.
+    pub(crate) fn has_active_faults(&self) -> bool {
+        let is_out = |machine: &Arc<Machine>| !machine.is_lost() && !self.is_up(machine.process.name());
+        self.steps.get().and_then(Weak::upgrade).is_some_and(|steps| steps.has_active_faults())
+            || !self.failpoint_steps.lock().is_empty()
+            || self.is_upgrading.load(Relaxed)
+            || self.nodes.iter().any(is_out)
+    }
+
+    /// Whether no fault that ended by this time can still have an effect.
+    pub(crate) fn has_outlived_faults(&self, ended_ns: u64) -> bool {
+        self.run.sim.true_ns() >= ended_ns.saturating_add(self.lingering_ns.load(Relaxed))
     }
 
     /// Starts a process that runs `main`, unless it is lost. Kills the process first if it runs.

@@ -14,7 +14,7 @@ use std::{
 
 use cluster::{
     Definition,
-    registers::{Connect, DOUBLINGS_MAX, Registers, SLOW_AFTER, SLOW_CALLS_MAX, SLOW_FACTOR},
+    registers::{Connect, DOUBLINGS_MAX, Registers, SLOW_AFTER, SLOW_FACTOR, cancels_oldest},
 };
 use env::{Env, event::Facts};
 use serde_json::{Value, json};
@@ -24,6 +24,7 @@ use tokio::{
 };
 
 use super::{Outcome, missing, names, process, variable};
+use crate::system_file;
 
 /// The pauses between two looks at an empty file of orders.
 const POLL_MIN: Duration = Duration::from_millis(10);
@@ -41,9 +42,16 @@ struct Client<F: 'static> {
     connection: Option<Box<dyn Registers>>,
     /// The number of slow calls so far. To the run, each has a process of its own.
     process: u64,
-    slow_calls: VecDeque<(Operation, Call)>,
+    slow_calls: VecDeque<SlowCall>,
+    recovery: Duration,
     doublings: u32,
     fastest_success: Option<Duration>,
+}
+
+struct SlowCall {
+    operation: Operation,
+    began: Instant,
+    task: Call,
 }
 
 #[derive(Clone, Copy)]
@@ -62,7 +70,10 @@ pub fn serve<F: Facts>(cluster: &'static Definition<F>, output: File) -> Outcome
     let result = runtime.block_on(async {
         let (env, output) = (process::new_env(cluster, Path::new(process::DISK))?, Arc::new(output));
         let (connection, slow_calls, fastest_success) = Default::default();
-        Client { connect, env, output, connection, process: 0, slow_calls, doublings: 0, fastest_success }.work().await
+        let recovery = system_file::patience(cluster).duration();
+        Client { connect, env, output, connection, process: 0, slow_calls, recovery, doublings: 0, fastest_success }
+            .work()
+            .await
     });
     std::mem::forget(runtime);
     result
@@ -123,14 +134,15 @@ impl<F: Facts> Client<F> {
         print(&self.output, &json!({ "reenact": "slow", "process": self.process }));
         self.process += 1;
         self.doublings += 1;
-        self.slow_calls.retain(|(_, call)| !call.is_finished());
-        if self.slow_calls.len() == SLOW_CALLS_MAX
-            && let Some((oldest, call)) = self.slow_calls.pop_front()
+        self.slow_calls.retain(|call| !call.task.is_finished());
+        let count = self.slow_calls.len();
+        if let Some(oldest) =
+            self.slow_calls.pop_front_if(|it| cancels_oldest(count, it.began.elapsed(), self.recovery))
         {
-            call.abort();
-            oldest.print_failure(&self.output, "the call never returned");
+            oldest.task.abort();
+            oldest.operation.print_failure(&self.output, "the call never returned");
         }
-        self.slow_calls.push_back((operation, call));
+        self.slow_calls.push_back(SlowCall { operation, began, task: call });
         false
     }
 }

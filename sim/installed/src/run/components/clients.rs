@@ -13,7 +13,7 @@ use std::{
     process::ExitStatus,
 };
 
-use harness::{event::Text, plan::Nanos};
+use harness::{event::Text, open_calls::OpenCalls, plan::Nanos};
 use machine::{
     Program,
     cluster::{HostId, ProgramId},
@@ -52,7 +52,6 @@ pub const ORDER_LEAD_TIME: Nanos = Nanos::millis(1500);
 pub const ORDER_LIFETIME: Nanos = Nanos::secs(1);
 
 /// The client programs of all workloads in a run, and the counts of their operations.
-#[derive(Default)]
 pub struct Clients {
     by_id: BTreeMap<ClientId, Client>,
     counts: BTreeMap<ClientFunction, OperationCounts>,
@@ -64,6 +63,10 @@ pub struct Clients {
     successes: Successes,
     /// The machines on which a client has ended since the last call of `take_ended_hosts`.
     ended_hosts: Vec<usize>,
+    /// Each call has the key of its client, and of its process within that client.
+    open_calls: OpenCalls<(ClientId, String)>,
+    /// Overrides `timeout` for the built-in clients that start from now on.
+    patience: Option<Nanos>,
 }
 
 /// One client program that the run started, and what its output has revealed so far.
@@ -89,6 +92,8 @@ pub struct Client {
     log_tail: LogTail,
     /// `None` while the client is running.
     exit: Option<ClientExit>,
+    /// Whether a fault may have left it with a connection that stays silent, so that its calls need a timeout.
+    has_silent_connections: bool,
 }
 
 /// A kind of client operation in any workload, such as `write` or `cas`. The run counts operations under this key.
@@ -190,6 +195,20 @@ impl Client {
 
 /// The client programs.
 impl Clients {
+    /// `recovery` is the time for which a call may stay open without a fault.
+    pub fn new(recovery: Nanos) -> Self {
+        Self {
+            by_id: BTreeMap::new(),
+            counts: BTreeMap::new(),
+            begun: 0,
+            ever_contacted_node: false,
+            successes: Successes::default(),
+            ended_hosts: Vec::new(),
+            open_calls: OpenCalls::new(recovery),
+            patience: None,
+        }
+    }
+
     /// Returns a client. Panics if it was never started.
     pub fn get(&self, id: ClientId) -> &Client {
         &self.by_id[&id]
@@ -220,6 +239,9 @@ impl Clients {
         if let Some(name) = table {
             program.environment.push((orders::WORKLOAD_VARIABLE.to_owned(), name.to_owned()));
         }
+        if let Some(patience) = self.patience {
+            program.environment.push((orders::PATIENCE_VARIABLE.to_owned(), patience.0.to_string()));
+        }
         let program = programs.spawn(run, host, Owner::Client(id), &program)?;
 
         let client = Client {
@@ -233,6 +255,7 @@ impl Clients {
             replies: Vec::new(),
             log_tail: LogTail::default(),
             exit: None,
+            has_silent_connections: false,
         };
         self.by_id.insert(id, client);
         Ok(())
@@ -291,17 +314,18 @@ impl Clients {
         let client = self.get_mut(id);
         client.exit.get_or_insert(ClientExit::Killed);
         run.cluster.kill_program(client.program);
-        self.note_end(id);
+        self.note_end(id, run.now_ns());
     }
 
     /// Records that a client's program exited. Returns true if it did so by itself, and false if the run killed it.
-    pub fn note_exit(&mut self, id: ClientId, status: ExitStatus) -> bool {
-        self.note_end(id);
+    pub fn note_exit(&mut self, id: ClientId, status: ExitStatus, now_ns: u64) -> bool {
+        self.note_end(id, now_ns);
         let exit = self.get_mut(id).exit.get_or_insert(ClientExit::Exited(status));
         matches!(exit, ClientExit::Exited(_))
     }
 
-    fn note_end(&mut self, id: ClientId) {
+    fn note_end(&mut self, id: ClientId, now_ns: u64) {
+        self.open_calls.end(now_ns, |(client, _)| *client == id);
         self.ended_hosts.push(self.get(id).host);
     }
 
@@ -317,6 +341,39 @@ impl Clients {
             self.ever_contacted_node = run.machines.nodes().any(|node| any_client_contacted(run, node));
         }
         self.ever_contacted_node
+    }
+}
+
+/// The calls that must get an answer.
+impl Clients {
+    /// Watches a call that a process of a client has begun.
+    pub fn watch_call(&mut self, id: ClientId, process: String, function: &'static str, at_ns: u64) {
+        if !self.get(id).has_silent_connections && !self.get(id).is_gone() {
+            self.open_calls.begin((id, process), function, at_ns);
+        }
+    }
+
+    /// Notes that such a call has returned.
+    pub fn end_call(&mut self, id: ClientId, process: &str, at_ns: u64) {
+        self.open_calls.end(at_ns, |key| key.0 == id && key.1 == process);
+    }
+
+    pub fn open_calls(&self) -> &OpenCalls<(ClientId, String)> {
+        &self.open_calls
+    }
+
+    pub fn open_calls_mut(&mut self) -> &mut OpenCalls<(ClientId, String)> {
+        &mut self.open_calls
+    }
+
+    /// Excuses all later calls of the clients that run on these machines now.
+    pub fn note_silent_connections(&mut self, is_affected: impl Fn(usize) -> bool) {
+        self.by_id.values_mut().for_each(|client| client.has_silent_connections |= is_affected(client.host));
+    }
+
+    /// Sets how long the built-in clients that start from now on let a command run, unless it waits by design.
+    pub fn set_patience(&mut self, patience: Option<Nanos>) {
+        self.patience = patience;
     }
 }
 

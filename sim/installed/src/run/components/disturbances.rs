@@ -7,6 +7,7 @@ use machine::cluster::HostId;
 
 use super::{faults::Faults, servers::Servers};
 use crate::{
+    facts::excuse::Excused,
     log_tail::NetworkError,
     run::state::{Phase, RunState},
     spec::steps::Action,
@@ -60,19 +61,32 @@ impl Disturbances {
     }
 
     /// Notes a fault that has just taken effect on `node`. [`Self::observe`] sees those that last, and the crashes.
-    pub fn note_fault(&mut self, run: &mut RunState<'_>, action: &Action, node: Option<usize>) {
+    /// For any other, this returns the machines that it has hit.
+    pub fn note_fault(&mut self, run: &mut RunState<'_>, action: &Action, node: Option<usize>) -> Vec<usize> {
         let host = |end: &Endpoint| run.machines.names().iter().position(|name| name == end.as_str());
         let hosts = match action {
             Action::Reset { from, to } | Action::Forget { from, to } => [host(from), host(to)],
             Action::Clock { .. } | Action::KillProcess { .. } | Action::DiskFault { .. } => [node, None],
-            _ => return,
+            _ => [None, None],
         };
-        for host in hosts.into_iter().flatten() {
+        let hosts: Vec<usize> = hosts.into_iter().flatten().collect();
+        for &host in &hosts {
             self.hit_ns.insert(host, run.now_ns());
             if let Some(state) = self.nodes.get_mut(host) {
                 state.has_silent_connections |= matches!(action, Action::Forget { .. });
             }
         }
+        hosts
+    }
+
+    /// Whether a fault or an outage lasts, according to the call of [`Self::observe`] at this time.
+    pub fn are_active(&self, run: &RunState<'_>, faults: &Faults, now_ns: u64) -> bool {
+        let is_disturbed = |(node, state): (usize, &NodeState)| {
+            state.out_ns == Some(now_ns)
+                || !run.machines.is_absent(node)
+                    && (state.has_silent_connections || run.is_excused(node, Excused::Silence))
+        };
+        faults.any_active() || !faults.disk_fault_steps().is_empty() || self.nodes.iter().enumerate().any(is_disturbed)
     }
 
     /// Notes that a node leaves the system.

@@ -36,6 +36,9 @@ pub fn request_batch(
     let replies_min = if world.clients().get(id).is_worker() { 0 } else { requests.len() };
     world.workload_context().clients.send_requests(id, requests)?;
     wait_while_progressing(world, id)?;
+    if !world.clients().get(id).is_idle() {
+        super::open_calls::await_answers(world)?;
+    }
 
     let mut replies = world.workload_context().clients.take_replies(id);
     let client = world.clients().get(id);

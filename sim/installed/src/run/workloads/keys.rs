@@ -20,9 +20,11 @@
 //! | `last_write` | checks that the system accepts a write after the faults |
 //! | `read_back` | checks that a client can find each key of a sharded system |
 //! | `last_calls` | checks that the other operations work after the faults |
+//! | `calm_period` | generates the operations after all faults and checks |
 //! | `sufficiency` | decides whether the clients tested enough for a pass to count |
 
 mod bursts;
+mod calm_period;
 mod comparison;
 mod contents;
 mod event_line;
@@ -48,6 +50,7 @@ use crate::{
     facts::{Fact, excuse::RetainedData},
     run::{
         components::programs::ClientId,
+        phases,
         state::{CommandError, Stop},
         world::{
             WHOLE_SYSTEM, World,
@@ -128,6 +131,9 @@ impl Workload for KeysWorkload {
                 last_calls::check_remaining_operations(world)?;
             }
             Stage::MoreWork => last_calls::write_each_key(world)?,
+            Stage::CalmPeriod if key_clients(world).has_history() => {
+                phases::calm_period::run(world, &calm_period::Keys)?;
+            }
             Stage::Sufficiency => {
                 sufficiency::check_sufficient(world)?;
                 sufficiency::record_gaps(world);

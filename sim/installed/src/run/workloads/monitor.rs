@@ -121,7 +121,7 @@ impl Workload for Monitor {
         match stage {
             Stage::SetUp => start(world),
             Stage::LastCalls => recovery::require_recovery(world),
-            Stage::AfterLastStart => catch_up(world),
+            Stage::AfterLastStart | Stage::CalmPeriod => catch_up(world),
             _ => Ok(()),
         }
     }

@@ -13,8 +13,10 @@
 //! | `final_reads` | makes the final write and the final reads after the faults |
 //! | `late_duplicates` | idles after the final reads, and looks for a redelivery |
 //! | `lease` | checks that a lease can be renewed and released after the faults |
+//! | `calm_period` | generates the operations after all faults and checks |
 //! | `sufficiency` | decides whether the workload tested enough for a pass to count |
 
+mod calm_period;
 mod final_reads;
 mod late_duplicates;
 mod lease;
@@ -36,7 +38,7 @@ use super::{WorkloadKind, include_if};
 use crate::{
     run::{
         components::programs::ClientId,
-        phases::recovery::remove_unresponsive_damaged_nodes,
+        phases::{self, recovery::remove_unresponsive_damaged_nodes},
         state::Stop,
         world::{
             World,
@@ -107,6 +109,7 @@ impl Workload for TableWorkload {
             Stage::LastCalls if table.kind == Kind::Lease => {
                 lease::check_renew_and_release(world, Nanos(table.guarantees.ttl_ns))?
             }
+            Stage::CalmPeriod => phases::calm_period::run(world, &calm_period::Table)?,
             Stage::Sufficiency => sufficiency::check_sufficient(world)?,
             _ => {}
         }

@@ -102,14 +102,21 @@ impl World<'_> {
     /// Removes a node and its disk from the system, for an admin procedure's `lose` step.
     pub fn lose_node(&mut self, node: usize) -> Result<(), Stop> {
         self.logs.read_files_before_exit(&mut self.run, node)?;
-        self.disturbances.note_loss(node, self.run.now_ns());
+        self.note_loss(node);
         self.servers.lose_node(&mut self.run, node)
     }
 
     /// Removes a node with a corrupted file from the system. Stops the run if it was the last node that stored data.
     pub fn abandon_damaged_node(&mut self, node: usize) -> Result<(), Stop> {
-        self.disturbances.note_loss(node, self.run.now_ns());
+        self.note_loss(node);
         self.servers.abandon_damaged_node(&mut self.run, node)
+    }
+
+    fn note_loss(&mut self, node: usize) {
+        let now_ns = self.run.now_ns();
+        self.disturbances.note_loss(node, now_ns);
+        self.clients.open_calls_mut().disturb(now_ns);
+        self.clients.note_silent_connections(|_| true);
     }
 
     /// Calls `replace` to swap the disk of a stopped node. It first reads the node's log files to their end, and
@@ -322,6 +329,7 @@ impl World<'_> {
     pub fn set_clients_paused(&mut self, are_paused: bool) {
         let is_ordered = self.run.phase() == Phase::Work && self.run.now_ns() < self.clients_paused_until_ns;
         let are_paused = are_paused || is_ordered || self.must_pause_clients();
+        self.are_clients_paused = are_paused;
         for host in self.run.machines.client(0)..self.run.machines.operator() {
             self.run.cluster.pause(host as HostId, are_paused);
         }

@@ -71,7 +71,7 @@ pub fn subscribe(run: &mut RunState<'_>) {
 /// calls this each time the programs have run.
 pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     // Update the parts that poll counters and ports.
-    world.disturbances.observe(&mut world.run, &world.faults, &world.servers);
+    observe_disturbances(world);
     let operations_begun = world.clients.operations_begun();
     world.faults.update_throttle(&mut world.run, operations_begun);
     world.pairs.note_client_work(&world.run, &world.faults, &world.servers, operations_begun);
@@ -84,6 +84,7 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     record_file_operations(&mut world.run);
     record_watched_messages(&mut world.run);
     dispatch_program_events(world)?;
+    world.clients.open_calls_mut().advance(world.run.now_ns());
     if let Some((node, number)) = world.function_entries.record_hit(&mut world.run) {
         super::failpoints::on_hit(world, node, number);
     }
@@ -120,6 +121,17 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     }
     let (queries, mut context) = world.queries_with_context();
     queries.collect_results(&mut context)
+}
+
+/// Notes what has lasted while the programs ran, and excuses the calls that were open meanwhile.
+fn observe_disturbances(world: &mut World<'_>) {
+    let now_ns = world.run.now_ns();
+    world.disturbances.observe(&mut world.run, &world.faults, &world.servers);
+    if world.disturbances.are_active(&world.run, &world.faults, now_ns) || world.operator.is_in_procedure() {
+        world.clients.open_calls_mut().disturb(now_ns);
+    } else if world.are_clients_paused {
+        world.clients.open_calls_mut().postpone(now_ns);
+    }
 }
 
 /// Passes the network messages between different machines to the recorder, so that the failure report can show them.
@@ -254,7 +266,7 @@ fn handle_exit(world: &mut World<'_>, program: ProgramId, status: ExitStatus) ->
             servers.handle_first_process_exit(&mut context, node, program, status)
         }
         Owner::Client(client) => {
-            let exited_by_itself = world.clients.note_exit(client, status);
+            let exited_by_itself = world.clients.note_exit(client, status, world.run.now_ns());
             if exited_by_itself { world.workload(client.workload).on_exit(world, program, status) } else { Ok(()) }
         }
         Owner::Workload(workload) => world.workload(workload).on_exit(world, program, status),

@@ -92,7 +92,11 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         let node = node.filter(|_| !LINK_FAULTS.contains(&kind));
         world.run.event_feed.add_fault(first_effect, node, began_ns, position, action);
         world.faults.note_fault(&mut world.run, action.kind());
-        world.disturbances.note_fault(&mut world.run, action, node);
+        let hosts = world.disturbances.note_fault(&mut world.run, action, node);
+        world.clients.open_calls_mut().disturb(world.run.now_ns());
+        if kind == StepKind::Forget {
+            world.clients.note_silent_connections(|host| hosts.contains(&host));
+        }
         world.notify_workloads(Notification::Fault);
     }
     // Steps that only wait or query would clutter the timeline.

@@ -152,6 +152,8 @@ pub enum Stage {
     MoreWork,
     /// Each server has stayed up long enough since its last start. This is the last chance to check the data.
     AfterLastStart,
+    /// Let fresh clients work without faults. Only some plans have this stage.
+    CalmPeriod,
     /// Stop the run without a pass if this workload tested too little, and record what it could not check.
     Sufficiency,
 }

@@ -78,7 +78,7 @@ fn is_one_in(count: &str) -> bool {
 fn ask(host: &str, request: &str) -> io::Result<String> {
     let address = (host, PORT).to_socket_addrs()?.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
     let connection = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    connection.set_read_timeout(Some(TIMEOUT))?;
+    connection.set_read_timeout(env::var_os("NO_TIMEOUT").is_none().then_some(TIMEOUT))?;
     (&connection).write_all(format!("{request}\n").as_bytes())?;
     let answer = io::read_to_string(&connection)?;
     let error = || io::Error::other(if answer.is_empty() { "the answer is incomplete" } else { &answer });

@@ -13,6 +13,7 @@
 //! | `refuses` | after a restart, it refuses writes |
 //! | `forgets` | after a restart, it acknowledges writes but drops them |
 //! | `busy` | after a restart, it refuses all requests for five seconds |
+//! | `ignores` | after a restart, it never answers every 50th request |
 //! | `child-crashes` | after a restart, a child dies of SIGSEGV |
 //! | `ends` | after a restart, it exits at the first read |
 //! | `complains` | after a restart, it prints a long line that ends with `corrupt` |
@@ -73,7 +74,15 @@ pub fn serve(file: &str, switch: &str) -> io::Result<()> {
     println!("ready with {} keys", contents.len());
     let (earlier, answered, start) = (contents.clone(), contents.clone(), Instant::now());
     let mut server = Server { switch, is_restarted, log, contents, earlier, answered, requests: 0, start };
-    listen(|request| server.answer(request))
+    let mut ignored = Vec::new();
+    for (number, connection) in (1_u64..).zip(TcpListener::bind(("0.0.0.0", PORT))?.incoming()) {
+        if switch == "ignores" && is_restarted && number.is_multiple_of(50) {
+            ignored.push(connection);
+        } else {
+            reply(&connection?, |request| server.answer(request))?;
+        }
+    }
+    Ok(())
 }
 
 /// Passes all requests on to another machine.

@@ -63,9 +63,21 @@ fn a_server_may_be_slow_but_not_silent() {
 }
 
 #[test]
-fn a_call_that_never_returns_is_a_gap() {
+fn a_call_must_return_unless_a_fault_excuses_it() {
     let delay = |count| if count == 4 { 10_000 * SECOND } else { Duration::ZERO };
-    register(delay, false).test_command("run --seeds 1..3", 0, "calls that never returned");
+    let cluster = || {
+        register(delay, false)
+            .scenario("calm", |plan| _ = plan.wait(100 * SECOND).pause("server", SECOND))
+            .scenario("pause", |plan| _ = plan.wait(SECOND).pause("server", SECOND))
+    };
+    cluster().test_command("run calm --seed 1", 1, "recovers/no-answer");
+    cluster().test_command("run pause --seed 1", 0, "calls that never returned");
+}
+
+#[test]
+fn the_first_seeds_find_a_server_that_ignores_rare_requests() {
+    let delay = |count| if count % 200 == 0 { 10_000 * SECOND } else { Duration::ZERO };
+    register(delay, false).test_command("run --seeds 1..5", 1, "recovers/no-answer");
 }
 
 async fn beat(env: Env<Fact>) {

@@ -13,6 +13,9 @@ pub enum OperationError {
     /// The operation failed, but neither its result nor the client's log says why.
     #[error("the client names no error")]
     Unexplained,
+    /// The client has gone on without the result, which may still come.
+    #[error("no answer in time")]
+    Slow,
     #[error(transparent)]
     ClientDown(#[from] ClientDown),
 }
@@ -22,6 +25,7 @@ impl FrozenText for OperationError {
         match self {
             Self::Reported(text) => text.clone(),
             Self::Unexplained => frozen::NO_ERROR_REPORTED.to_owned(),
+            Self::Slow => frozen::SLOW_CALL.to_owned(),
             Self::ClientDown(error) => error.frozen_text(),
         }
     }

@@ -24,6 +24,7 @@ use crate::{
             commands::client_shell_program,
         },
         phases::{
+            open_calls,
             recovery::{remove_if_damaged, report_no_recovery},
             requests::QueryError,
         },
@@ -62,6 +63,8 @@ pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(busy_client) = state.indices().find(|client| !world.clients().get(client_id(*client)).is_idle()) else {
         return wait_for_slow_calls(world);
     };
+    open_calls::require_answers(world)?;
+    let state = key_clients(world);
     let remedy = if state.has_pending_operation(busy_client) {
         "an operation never ends; give its connection a timeout"
     } else if state.takes_orders(busy_client) {
@@ -133,6 +136,7 @@ fn final_read_method(world: &mut World<'_>) -> Result<Option<ReadMethod>, Stop> 
 /// Tells the key-value clients that receive their operations from the run to exit, and waits for them. With
 /// `linearizable = true`, it then tells the checker that the history is complete.
 pub fn shut_down_clients(world: &mut World<'_>) -> Result<(), Stop> {
+    open_calls::await_answers(world)?;
     let (state, context) = world.state_with_context::<KeyClients>();
     for client in state.indices().filter(|client| state.takes_orders(*client)) {
         // `None` tells the client to exit.

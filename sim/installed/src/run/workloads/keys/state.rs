@@ -451,7 +451,7 @@ impl KeyClients {
         {
             pending.is_slow = true;
             if run.phase() != Phase::Work || self.check_reader == Some(client) {
-                clients.push_reply(client_id(client), Err(OperationError::Reported("no answer in time".to_owned())));
+                clients.push_reply(client_id(client), Err(OperationError::Slow));
             }
         }
         if let Notice::Can { kinds } = notice {
@@ -492,6 +492,7 @@ impl KeyClients {
         if state.pending.insert(event.process.to_string(), pending).is_some() {
             return event_line::reject(line, "the last operation of this process has not ended");
         }
+        clients.watch_call(client_id(client), event.process.to_string(), function.as_str(), at_ns);
 
         let Some(number) = number else { return Ok(None) };
         self.recorded_operations = number;
@@ -516,7 +517,9 @@ impl KeyClients {
         let state = &mut self.clients[client];
         let id = client_id(client);
         let function = event.function;
-        let pending = state.pending.remove(&event.process.to_string());
+        let process = event.process.to_string();
+        clients.end_call(id, &process, at_ns);
+        let pending = state.pending.remove(&process);
         let Some(pending) = pending.filter(|pending| pending.function == function) else {
             return event_line::reject(line, "this operation has not begun");
         };

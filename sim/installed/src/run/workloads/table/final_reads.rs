@@ -20,6 +20,7 @@ use crate::{
     run::{
         components::clients::{ClientDown, any_client_contacted},
         phases::{
+            open_calls,
             recovery::{remove_if_damaged, report_no_recovery},
             requests::{QueryError, kill_client, request_one},
         },
@@ -78,6 +79,7 @@ struct CounterRange {
 pub fn finish_random_operations(world: &mut World<'_>) -> Result<(), Stop> {
     let until_ns = world.deadline_after(world.system().client.timeout);
     world.run_until(until_ns, &|world| world.state::<WorkerPool>().pending_function().is_none())?;
+    open_calls::await_answers(world)?;
     if let Some(function) = pool(world).pending_function() {
         world.record_gap(CoverageGap::OpenCall.with(&[function.as_str()]));
     }

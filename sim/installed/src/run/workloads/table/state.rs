@@ -478,6 +478,9 @@ impl WorkerPool {
         };
         state.pending = Some(PendingCall { number, function, argument, began_ns: printed.at_ns, is_calm });
         clients.count_begin(counter_key(function), is_calm);
+        if !function.may_block() {
+            clients.watch_call(worker_id(worker), String::new(), function.as_str(), printed.at_ns);
+        }
         self.add_to_history(run, worker, clients.get(worker_id(worker)).host(), printed.at_ns, operation)
     }
 }

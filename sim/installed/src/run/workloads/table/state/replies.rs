@@ -31,6 +31,7 @@ impl WorkerPool {
     ) -> Result<(), Stop> {
         let Some(call) = self.workers[worker].pending.take() else { return Ok(()) };
         let PendingCall { number, function, argument, began_ns, is_calm } = call;
+        clients.end_call(worker_id(worker), "", at_ns);
         let host = clients.get(worker_id(worker)).host();
         let is_proven = self.proven_functions.contains(&function);
         let reply = if answer == Completion::Ok {

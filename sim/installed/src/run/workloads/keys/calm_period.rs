@@ -1,0 +1,28 @@
+//! The key operations of the calm period.
+
+use super::{bursts::FaultPhase, client_id, key_clients, programs::client_program, state::KeyClients};
+use crate::{
+    client::orders::Request,
+    run::{components::programs::ClientId, phases::calm_period::CalmWorkload, state::Stop, world::World},
+};
+
+pub struct Keys;
+
+impl CalmWorkload for Keys {
+    fn client_count(&self, world: &World<'_>) -> usize {
+        world.system().client.count as usize
+    }
+
+    fn start_client(&self, world: &mut World<'_>, number: usize) -> Result<ClientId, Stop> {
+        let program = client_program(world.machines(), number);
+        let (state, mut context) = world.state_with_context::<KeyClients>();
+        state.start(&mut context, number, program).map(client_id)
+    }
+
+    fn requests(&self, world: &mut World<'_>, client: ClientId) -> Vec<Request> {
+        let kinds = key_clients(world).supported_kinds(client.position).unwrap_or_default().to_vec();
+        let (state, context) = world.state_with_context::<KeyClients>();
+        let phase = FaultPhase { began_ns: 0, length: context.run.system.limits.time };
+        state.generator().next_burst(&context.run.machines, client.position, &kinds, phase, 0).requests
+    }
+}

@@ -1,0 +1,36 @@
+//! The operations of a `[workload.KIND]` table in the calm period.
+
+use super::{
+    pool,
+    requests::start_worker,
+    state::{WorkerPool, WorkerRole},
+    worker_id,
+};
+use crate::{
+    client::orders::{Request, RequestAction},
+    run::{components::programs::ClientId, phases::calm_period::CalmWorkload, state::Stop, world::World},
+};
+
+pub struct Table;
+
+impl CalmWorkload for Table {
+    fn client_count(&self, world: &World<'_>) -> usize {
+        world.state::<WorkerPool>().table().clients as usize
+    }
+
+    fn start_client(&self, world: &mut World<'_>, _: usize) -> Result<ClientId, Stop> {
+        start_worker(world, WorkerRole::Probe).map(worker_id)
+    }
+
+    fn requests(&self, world: &mut World<'_>, _: ClientId) -> Vec<Request> {
+        let nodes = world.machines().names_of(world.machines().data_nodes());
+        let generator = pool(world).generator();
+        let mut operations = generator.operations_for_round(0);
+        for operation in &mut operations {
+            if let RequestAction::Take { crashes } | RequestAction::Release { crashes } = operation {
+                *crashes = false;
+            }
+        }
+        operations.into_iter().map(|what| Request { what, node: generator.pick_node(&nodes) }).collect()
+    }
+}
