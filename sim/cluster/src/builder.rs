@@ -228,6 +228,12 @@ impl<F: Facts, S: Simulator> Cluster<F, S> {
         self
     }
 
+    /// Declares that the calls of `linearizable` may keep failing although no fault is active, as under a rate limit.
+    pub fn calls_may_fail(mut self) -> Self {
+        self.definition.calls_may_fail = true;
+        self
+    }
+
     /// Declares that the nodes install a `tracing` subscriber or a logger of their own, so real processes get none.
     /// To report facts, it must print JSON, or include `reenact::layer()`.
     pub fn own_subscriber(mut self) -> Self {

@@ -31,6 +31,7 @@ pub struct Definition<F> {
     /// The number of clients of [`Cluster::linearizable`], and their constructor.
     pub registers: Option<(u64, Connect<F>)>,
     pub keys: u64,
+    pub calls_may_fail: bool,
     pub releases: Vec<&'static str>,
     /// A group, a release, and the program that this group runs in that release.
     pub release_programs: Vec<(&'static str, &'static str, Program)>,
@@ -136,6 +137,7 @@ impl<F> Definition<F> {
             clients: Vec::new(),
             registers: None,
             keys: KEYS,
+            calls_may_fail: false,
             releases: Vec::new(),
             release_programs: Vec::new(),
             has_traced_facts: false,

@@ -35,6 +35,7 @@ impl<F: 'static> Definition<F> {
             clients: groups(self.clients),
             registers: self.registers.map(|(count, old)| (count, connect(old))),
             keys: self.keys,
+            calls_may_fail: self.calls_may_fail,
             releases: self.releases,
             release_programs: self.release_programs,
             has_traced_facts: self.has_traced_facts,

@@ -65,9 +65,9 @@ pub mod text;
 use runs::version;
 pub use runs::{
     Body, Event, GenerateOptions, History, Outcome, Plan, RunOptions, Scenario, Seed, Stream, System, actions, aiming,
-    cases, check, checked_names, closed_list, counter, error, event, evidence, facts, failure, generate, isolated,
-    knobs, limits, migrate, name_lists, open_calls, outcome, plan, recorder, run, scenario, seed, small_system,
-    sources, survival, system, trigger, verdict,
+    cases, check, checked_names, closed_list, counter, error, event, evidence, facts, failing_calls, failure, generate,
+    isolated, knobs, limits, migrate, name_lists, open_calls, outcome, plan, recorder, run, scenario, seed,
+    small_system, sources, survival, system, trigger, verdict,
 };
 // `facts!` uses serde through this path, so its callers need not depend on it.
 #[doc(hidden)]

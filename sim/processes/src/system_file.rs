@@ -234,6 +234,7 @@ impl<F: Facts> Writer<'_, F> {
                 ("linearizable", true.to_string()),
                 ("numbers", true.to_string()),
                 ("routes", true.to_string()),
+                ("may-fail", if cluster.calls_may_fail { true.to_string() } else { String::new() }),
                 ("keys", cluster.keys.to_string()),
                 ("every", quoted(&Nanos(self.fault_phase().0 / OPERATIONS_PER_CLIENT).to_string())),
             ]);

@@ -17,6 +17,7 @@
 //! | [`check`] | the checker framework |
 //! | [`recorder`] | passes each event of a run to checkers, triggers and waiting steps |
 //! | [`open_calls`] | finds a call that gets no answer without a fault |
+//! | [`failing_calls`] | decides whether calls keep failing without a fault |
 //! | [`trigger`] | counts the events that a run must reach to count as a pass |
 //! | [`evidence`] | counters for what runs did and checked |
 //! | [`limits`] | the kinds of bugs that a pass does not rule out |
@@ -49,6 +50,7 @@ pub mod counter;
 pub mod error;
 pub mod event;
 pub mod evidence;
+pub mod failing_calls;
 pub mod failure;
 pub mod generate;
 pub mod isolated;

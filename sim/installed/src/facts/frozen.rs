@@ -107,6 +107,11 @@ impl NoRecovery {
         Self { sentence: "a call gets no answer".to_owned(), reason: "no fault is active".to_owned() }
     }
 
+    /// Calls keep failing without a fault.
+    pub fn calls_fail(reason: String) -> Self {
+        Self { sentence: "calls keep failing although no fault is active".to_owned(), reason }
+    }
+
     /// Returns a copy with `change` applied to its texts, for example to mask secrets.
     pub fn map_texts(&self, change: impl Fn(&str) -> String) -> Self {
         Self { sentence: change(&self.sentence), reason: change(&self.reason) }

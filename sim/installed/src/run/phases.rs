@@ -20,6 +20,7 @@
 //! | `last_start` | watches each server for a while after its last start |
 //! | `calm_period` | lets fresh clients work after all faults and checks |
 //! | `open_calls` | reports a call that stays open without a fault |
+//! | `failing_calls` | asks whether calls may keep failing without a fault |
 //! | `endless_loops` | reports a server that is stuck in an endless loop |
 //! | `sweep` | tests power losses at earlier crash points, after all other checks have passed |
 //! | `sufficiency` | decides whether a run tested enough to count as a pass |
@@ -36,6 +37,7 @@ mod early_end;
 pub mod endless_loops;
 pub mod event_invariants;
 pub mod evidence;
+mod failing_calls;
 mod fault_phase;
 mod invariants;
 pub mod last_calls;

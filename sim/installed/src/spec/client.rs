@@ -63,6 +63,8 @@ pub struct Client {
     pub has_numbers: bool,
     /// Whether the client ignores `$NODE`, so that the copies of single machines are not meant to be checked.
     pub routes: bool,
+    /// Whether calls may keep failing although no fault is active, if the file says so.
+    pub may_fail: Option<bool>,
     /// The user, environment variables and image for the client's commands.
     pub login: Login,
 }
@@ -116,6 +118,7 @@ pub fn read(fields: &Fields<'_, '_>, nodes: &[Node], has_workloads: bool) -> Res
         replicas_min: read_replicas_min(fields, nodes)?,
         value_size: read_value_size(fields)?,
         routes: fields.optional("routes")?.unwrap_or(false),
+        may_fail: fields.optional("may-fail")?,
         has_numbers: fields.optional("numbers")?.unwrap_or(false),
         login: Login::read(fields)?,
     };

@@ -57,6 +57,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("client", "value-size", "", "the maximum value size, up to `64KiB`; by default, values are a few bytes long"),
     ("client", "numbers", "`false`", "`true`: values are decimal numbers"),
     ("client", "routes", "`false`", "`true`: the client chooses the machine itself, and only its answers are meant to be checked"),
+    ("client", "may-fail", "Reenact asks", "`true`: calls may keep failing although no fault is active; `false`: that is a violation"),
     ("client", "env", "", "environment variables for all of the client's commands"),
     ("client", "literal-env", "", "environment variables whose values are taken literally, without expanding `$`"),
     ("client", "user", "`root`", "the user who runs these commands, by name or number"),

@@ -297,6 +297,9 @@ terms! {
         StaleRead "stale-read"
             "a read missed an acknowledged write; set it to `true` if that is a bug, or to `false` if your system \
              allows stale reads",
+        CallsFail "calls-fail"
+            "`{1}` kept failing although no fault was active; set it to `false` if that is a bug, or to `true` if your \
+             system may refuse calls (a `Cluster` has `calls_may_fail` for that)",
         UnreadReplica "unread-replica"
             "the final reads never contacted a machine `{1}`, so its data is unchecked; let them use `$NODE`, set this \
              key to \"nothing\" if it stores no data, or set `client.routes` to check only the client's answers",

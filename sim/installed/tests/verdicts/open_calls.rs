@@ -1,9 +1,9 @@
-//! Tests that each call gets an answer while no fault is active.
+//! Tests that each call gets an answer, and that calls succeed, while no fault is active.
 
 use crate::{
     folder::{Folder, SERVER},
     outcome::{
-        Sign::{self, Fingerprint, Passed},
+        Sign::{self, Asks, Fingerprint, Passed},
         expect,
     },
 };
@@ -62,4 +62,29 @@ fn a_call_of_a_workload_may_block_only_by_design() {
         let step = "{ at = '0s', do = 'clock', node = 'db', by = '1s' }";
         Folder::with_knobs("calm-calls = 120").expect(&system, step, status, sign);
     }
+}
+
+#[test]
+fn calls_that_keep_failing_without_a_fault_raise_a_question() {
+    let folder = Folder::with_knobs("calm-calls = 30");
+    let late = "{ at = '1.99s', do = 'kill', node = 'db', down = '100ms' }";
+    for (key, status, sign) in [
+        ("", 3, Asks("client.may-fail")),
+        ("may-fail = true", 0, Passed(1)),
+        ("may-fail = false", 1, Fingerprint("comes-back/silent/calls keep failing")),
+    ] {
+        folder.expect(&system("sheds").replace("[run]", &format!("{key}\n[run]")), late, status, sign);
+    }
+}
+
+#[test]
+fn a_follower_may_refuse_all_writes() {
+    let system = "[node.db]\ncount = 3\ncommand = '/here/keeper member'\n[client]\ndump = './keeper dump $NODE'\n\
+                  write = '[ $NODE = db-1 ] || exit 98; ./keeper set $NODE $KEY $VALUE'\n[run]\ntime = '2s'";
+    Folder::with_knobs("calm-calls = 30").expect(
+        system,
+        "{ at = '0s', do = 'clock', node = 'db-1', by = '1s' }",
+        0,
+        Passed(1),
+    );
 }

@@ -40,7 +40,7 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     let mut config = RunConfig::of(plan);
     config.describe_frame = |_, frame| message_kind::<F>(frame).unwrap_or_default().to_owned();
     // Each step may wait for each node, and the recovery for each key.
-    let waits = (plan.steps.len() * config.nodes.len()) as u64 + cluster.keys + 2 * harness::run::PATIENCE_FACTOR;
+    let waits = (plan.steps.len() * config.nodes.len()) as u64 + cluster.keys + 3 * harness::run::PATIENCE_FACTOR;
     config.limit += times.patience.duration() * waits as u32;
     if !cluster.operations.is_empty() {
         config = config.with_process(OPERATOR);

@@ -101,6 +101,7 @@ impl<F: Facts> Backend for Obligations<F> {
             WRITE_BEFORE => format!("an acknowledged write before its {first} fault"),
             FACT_BEFORE => format!("the fact `{second}` before its {first} fault"),
             FACT_TWICE_BEFORE => format!("the fact `{second}` twice before its {first} fault"),
+            harness::failing_calls::QUESTION => super::registers::describe_failing(second),
             kind => format!("{} `{first}`", Subject::TABLE.iter().find(|row| row.0 == kind)?.1),
         })
     }

@@ -22,6 +22,7 @@ use harness::{
     plan::{Nanos, Ratio},
 };
 
+pub(super) use self::calm_period::describe_failing;
 use super::{
     linearizable::Operation,
     system::{Declared, installed},
@@ -65,6 +66,7 @@ pub(super) struct Workload {
     /// The number of slow calls that are open, and of those that have returned.
     open_calls: AtomicU64,
     late_returns: AtomicU64,
+    calm: Mutex<calm_period::Counts>,
     /// The calls that no fault excuses, by their clients and numbers.
     pub(super) watched: Mutex<OpenCalls<(ProcessId, u64)>>,
 }
@@ -80,6 +82,7 @@ impl Workload {
             fastest_success: Mutex::default(),
             open_calls: AtomicU64::new(0),
             late_returns: AtomicU64::new(0),
+            calm: Mutex::default(),
             watched: Mutex::new(OpenCalls::new(recovery)),
         }
     }

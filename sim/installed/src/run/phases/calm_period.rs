@@ -5,9 +5,9 @@
 
 use harness::plan::Nanos;
 
-use super::{open_calls::await_answers, requests::kill_client};
+use super::{failing_calls, open_calls::await_answers, requests::kill_client};
 use crate::{
-    client::orders::{Order, OrderStart, Request},
+    client::orders::{Order, OrderStart, Request, RequestAction},
     run::{components::programs::ClientId, state::Stop, world::World},
     spec::knobs,
 };
@@ -20,6 +20,8 @@ const PATIENCE_MARGIN: Nanos = Nanos::secs(2);
 
 /// The clients and the operations of one workload.
 pub trait CalmWorkload {
+    type Function: Copy;
+
     fn client_count(&self, world: &World<'_>) -> usize;
 
     /// Starts a client whose calls are not recorded.
@@ -27,6 +29,12 @@ pub trait CalmWorkload {
 
     /// Generates at least one random request.
     fn requests(&self, world: &mut World<'_>, client: ClientId) -> Vec<Request>;
+
+    /// Returns the client's functions that some node of a healthy system always accepts, each with its name.
+    fn sure_functions(&self, world: &World<'_>, client: ClientId) -> Vec<(Self::Function, &'static str)>;
+
+    /// Generates a call of such a function.
+    fn call(&self, world: &mut World<'_>, client: ClientId, function: Self::Function) -> RequestAction;
 }
 
 /// Lets a workload make the calls that the plan's `calm-calls` knob asks for.
@@ -58,7 +66,14 @@ pub fn run(world: &mut World<'_>, workload: &impl CalmWorkload) -> Result<(), St
     }
     await_answers(world)?;
 
-    clients.into_iter().for_each(|client| kill_client(world, client));
+    let mut replies = Vec::new();
+    for client in clients {
+        replies.extend(world.workload_context().clients.take_replies(client));
+        kill_client(world, client);
+    }
+    if world.clients().open_calls().overdue().is_none() {
+        failing_calls::probe(world, workload, &replies)?;
+    }
     world.workload_context().clients.set_patience(None);
     Ok(())
 }
@@ -74,7 +89,7 @@ fn send_burst(world: &mut World<'_>, workload: &impl CalmWorkload, id: ClientId,
 }
 
 /// Returns whether the clients finish in time, with no call overdue. One that chooses its operations works for `time`.
-fn await_idle(world: &mut World<'_>, clients: &[ClientId]) -> Result<bool, Stop> {
+pub(super) fn await_idle(world: &mut World<'_>, clients: &[ClientId]) -> Result<bool, Stop> {
     let limits = &world.system().limits;
     let until_ns = world.deadline_after(Nanos(limits.time.0.saturating_add(limits.recovery.0)));
     let are_idle = |world: &World<'_>| clients.iter().all(|id| world.clients().get(*id).is_idle());

@@ -55,7 +55,7 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("admin", &["may-refuse", "ends-rollback", "keeps-majority"], PART_OF_ADMIN_TABLE),
     ("do", &["rest"], PART_OF_ADMIN_TABLE),
     ("monitor", &["command", "restricts", "reads"], PLAIN_SETTING),
-    ("client", &["numbers", "routes", "literal-env"], PLAIN_SETTING),
+    ("client", &["numbers", "routes", "may-fail", "literal-env"], PLAIN_SETTING),
     (
         "monitor",
         &["invariants", "eventually"],

@@ -90,7 +90,7 @@ impl ChangeContext<'_> {
             // The plan keeps its start time in a knob.
             ["test", test::VARY_TIME] => true,
             // This only answers a question. A failure without the key did not depend on it.
-            ["admin", _, "atomic"] if is_added => true,
+            ["admin", _, "atomic"] | ["client", "may-fail"] if is_added => true,
             // An additional check cannot hide anything, and neither can a client for a plan that had no operations.
             ["client", "read" | "dump" | "verify" | "copies"] if is_added => true,
             ["client", ..] if is_added && !plan.setup.client.has_program() && plan_workload.is_none() => true,

@@ -14,6 +14,7 @@
 //! | `forgets` | after a restart, it acknowledges writes but drops them |
 //! | `busy` | after a restart, it refuses all requests for five seconds |
 //! | `ignores` | after a restart, it never answers every 50th request |
+//! | `sheds` | after a restart, it refuses four requests in five |
 //! | `child-crashes` | after a restart, a child dies of SIGSEGV |
 //! | `ends` | after a restart, it exits at the first read |
 //! | `complains` | after a restart, it prints a long line that ends with `corrupt` |
@@ -119,6 +120,9 @@ impl Server<'_> {
             std::thread::sleep(Duration::from_secs(10));
         }
         if after_restart == "busy" && self.start.elapsed().as_secs() < 5 {
+            return Ok(Err("busy".to_owned()));
+        }
+        if after_restart == "sheds" && !self.requests.is_multiple_of(5) && !request.starts_with("dump") {
             return Ok(Err("busy".to_owned()));
         }
         let contents = if is_relayed { &self.answered } else { &self.contents };

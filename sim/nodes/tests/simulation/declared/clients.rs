@@ -196,3 +196,31 @@ fn a_saved_plan_does_not_skip_the_check_of_a_renamed_invariant_or_group() {
         with_two_users(true, true).test_command(&format!("replay {}", path.display()), status, text);
     }
 }
+
+#[test]
+fn calls_that_keep_failing_without_a_fault_raise_a_question() {
+    // These clients need no server, because each has a key of its own in memory.
+    let cluster = |nodes: u64, successes_in_ten: u64| {
+        let client = move |env: Env<Fact>, _| (env, successes_in_ten, None);
+        async fn attempt(env: &Env<Fact>, successes_in_ten: u64) -> io::Result<()> {
+            env.sleep(PAUSE / 100).await;
+            if env.rng.below(10) < successes_in_ten { Ok(()) } else { Err(io::Error::other("not the leader")) }
+        }
+        let cluster =
+            super::replicas::only(Cluster::new().nodes("node", nodes..=nodes, |_, _| pending::<()>()), "note");
+        cluster.keys(1).linearizable(
+            1,
+            client,
+            |(env, successes, value), _| Box::pin(async move { attempt(env, *successes).await.map(|()| *value) }),
+            |(env, successes, value), _, new| {
+                Box::pin(async move { attempt(env, *successes).await.map(|()| *value = Some(new)) })
+            },
+        )
+    };
+    let (command, question) = ("run --seeds 1..3", "`calls_may_fail` is not set");
+    cluster(1, 10).test_command(command, 0, "3 runs");
+    cluster(1, 5).test_command(command, 3, question);
+    cluster(1, 5).calls_may_fail().test_command(command, 0, "3 runs");
+    cluster(3, 3).test_command(command, 0, "3 runs");
+    cluster(3, 1).test_command(command, 3, question);
+}

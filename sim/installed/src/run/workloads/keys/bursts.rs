@@ -373,6 +373,12 @@ impl BurstGenerator {
         key
     }
 
+    /// Builds an operation on one of the keys that are overwritten again and again.
+    pub fn random_operation(&mut self, client: usize, kind: KeyOperation) -> RequestAction {
+        let key = key_name(self.stream.below(self.reused_keys));
+        self.operation_on_key(client, kind, key)
+    }
+
     /// Builds an operation on `key`, with a new value if it writes one. A compare-and-set expects the latest value that
     /// was generated for the key, or one that no client wrote if there is none.
     fn operation_on_key(&mut self, client: usize, kind: KeyOperation, key: String) -> RequestAction {

@@ -3,17 +3,20 @@
 use super::{
     pool,
     requests::start_worker,
-    state::{WorkerPool, WorkerRole},
+    state::{WorkerPool, WorkerRole, counter_key},
     worker_id,
 };
 use crate::{
     client::orders::{Request, RequestAction},
     run::{components::programs::ClientId, phases::calm_period::CalmWorkload, state::Stop, world::World},
+    spec::workloads::Function,
 };
 
 pub struct Table;
 
 impl CalmWorkload for Table {
+    type Function = Function;
+
     fn client_count(&self, world: &World<'_>) -> usize {
         world.state::<WorkerPool>().table().clients as usize
     }
@@ -32,5 +35,20 @@ impl CalmWorkload for Table {
             }
         }
         operations.into_iter().map(|what| Request { what, node: generator.pick_node(&nodes) }).collect()
+    }
+
+    fn sure_functions(&self, world: &World<'_>, _: ClientId) -> Vec<(Function, &'static str)> {
+        let functions = Function::for_workload(world.state::<WorkerPool>().table().kind).iter().copied();
+        let is_sure = |function: &Function| {
+            use Function::{Acknowledge, Release, Renew};
+            let needs_earlier_call = matches!(function, Acknowledge | Renew | Release);
+            !needs_earlier_call && !function.may_block() && !counter_key(*function).may_refuse
+        };
+        functions.filter(is_sure).map(|function| (function, function.as_str())).collect()
+    }
+
+    fn call(&self, world: &mut World<'_>, _: ClientId, function: Function) -> RequestAction {
+        let generator = pool(world).generator();
+        if counter_key(function).is_write { generator.write_operation() } else { generator.read_operation() }
     }
 }
