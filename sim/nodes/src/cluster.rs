@@ -42,6 +42,7 @@ mod outages;
 mod plans;
 mod recovery;
 mod registers;
+mod restarted_clients;
 mod setup;
 mod steady;
 mod support;

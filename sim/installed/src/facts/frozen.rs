@@ -112,6 +112,11 @@ impl NoRecovery {
         Self { sentence: "calls keep failing although no fault is active".to_owned(), reason }
     }
 
+    /// A client that is started again after the faults gets no answer.
+    pub fn client_unanswered() -> Self {
+        Self { sentence: "a fresh client gets no answer".to_owned(), reason: "all faults have ended".to_owned() }
+    }
+
     /// Returns a copy with `change` applied to its texts, for example to mask secrets.
     pub fn map_texts(&self, change: impl Fn(&str) -> String) -> Self {
         Self { sentence: change(&self.sentence), reason: change(&self.reason) }

@@ -98,7 +98,8 @@ pub fn run_all_phases(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> Result
     if world.plan().knobs.get(knobs::CALM_CALLS) > 0 {
         world.run_stage(Stage::CalmPeriod)?;
     }
-    open_calls::require_answers(world)
+    open_calls::require_answers(world)?;
+    world.run_stage(Stage::RestartClients)
 }
 
 /// Runs a plan until its faults and admin procedures have ended, without the recovery and the final checks. Does

@@ -97,6 +97,8 @@ pub struct RunState<'a> {
     reporters: BTreeMap<usize, usize>,
     /// The node that last reported each entry of `facts`.
     last_reporters: BTreeMap<usize, usize>,
+    /// The number of those facts that each host has reported.
+    fact_counts: BTreeMap<usize, u64>,
     /// The position and the simulated time of each step that took effect, in chronological order.
     effective_steps: Vec<(usize, u64)>,
     /// For each node, how often its server has started, and with which release.
@@ -166,6 +168,7 @@ impl<'a> RunState<'a> {
             step_hosts: BTreeMap::new(),
             reporters: BTreeMap::new(),
             last_reporters: BTreeMap::new(),
+            fact_counts: BTreeMap::new(),
             effective_steps: Vec::new(),
             starts: vec![Starts::default(); system.nodes.len()],
             ready_lineages: Default::default(),

@@ -46,7 +46,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("client", "dump", "", "a command that prints everything stored on `$NODE`, as lines of `KEY VALUE` or `{\"key\": …, \"value\": …}`"),
     ("client", "copies", "", "the minimum number of machines that must store each key at the end, if some set `stores = \"part\"`; requires `dump`"),
     ("client", "command", "", "a program that performs all operations, instead of `write` and `remove`"),
-    ("client", "programs", "", "commands that run from the first step on, one on each client machine in turn; an exit status other than 0 fails the run"),
+    ("client", "programs", "", "commands that run from the first step on, one on each client machine in turn; an exit status other than 0 fails the run; one that has exited starts again after the faults, and must get an answer"),
     ("client", "setup", "", "a command that runs once, when all machines are ready"),
     ("client", "verify", "", "a command that runs at the end, and fails if the system's state is wrong"),
     ("client", "linearizable", "Reenact asks", "`true`: the history must be linearizable; `false`: reads may be stale"),

@@ -217,6 +217,7 @@ terms! {
         IdleRunner "idle-runner" "the cases of `{0}` (it ran none)",
         NoProgressCheck "no-progress-check" "progress after the faults, because no property has results that go on",
         OpenCalls "open-calls" "the replies to calls that never returned; give the client a timeout",
+        ExitedPrograms "exited-programs" "answers to the programs that had exited, in runs that lost a machine",
         NoClient "no-client" "the data (the system file has no client)",
         NoOperations "no-operations" "the data (the client prints no operations, so only its own checks count)",
         NoWrites "no-writes" "writes (the client makes none)",

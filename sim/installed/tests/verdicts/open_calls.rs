@@ -88,3 +88,18 @@ fn a_follower_may_refuse_all_writes() {
         Passed(1),
     );
 }
+
+#[test]
+fn a_client_that_has_given_up_starts_again() {
+    // Its second start fails, because it expects an empty system.
+    let program = "[ -z $(./keeper get db a) ] || exit 1; while ./keeper set db a b; do sleep 0.01; done";
+    for (switch, status, sign) in
+        [("", 0, Passed(1)), ("mute", 1, Fingerprint("comes-back/silent/a fresh client gets no answer"))]
+    {
+        let system = format!(
+            "[node.db]\ncommand = '/here/keeper serve log --{switch}'\n[client]\nprograms = ['{program}']\n\
+             [run]\ntime = '2s'\nrecovery = '5s'"
+        );
+        Folder::new("").expect(&system, KILL, status, sign);
+    }
+}

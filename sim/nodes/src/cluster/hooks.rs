@@ -24,6 +24,7 @@ use super::{
     operator::Operator,
     recovery,
     registers::{Client, Workload},
+    restarted_clients,
     steady::Samples,
     system::{Declared, installed},
     traced,
@@ -158,7 +159,9 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
                 .start(name, move |handle, env| Client::new(runner.clone(), workload.clone(), handle, env).work());
         };
 
-        if installed::<F>().is_node(name) {
+        let is_node = installed::<F>().is_node(name);
+        let is_restarted_client = !is_node && self.runner.run.recorder.hides_facts.load(Relaxed);
+        if is_node {
             self.workload.disturb(self.runner.run.sim.true_ns());
         }
         let Body::Task(main) = &group.body else { unreachable!("the command line refuses other groups") };
@@ -174,7 +177,9 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
             let mut me =
                 Me::new(handle.name().to_string(), peers.clone(), nodes.clone(), machine.release(), stop.clone());
             (me.founders, me.joins, me.settings) = (founders.clone(), joins, settings.clone());
-            until_stopped(handle, main(env, me), move || stop.is_handled.load(Relaxed))
+            let main = main(env, me);
+            let main = if is_restarted_client { restarted_clients::ignore_failure(main) } else { main };
+            until_stopped(handle, main, move || stop.is_handled.load(Relaxed))
         });
     }
 

@@ -18,6 +18,13 @@ const PERIOD_MAX: Nanos = Nanos::secs(16);
 
 impl<F: Facts> Running<F> {
     pub(super) async fn await_recovery(&self) -> Result<(), Failure> {
+        self.runner.restarts_clients.store(self.can_restart_clients(), Relaxed);
+        // If the clients have given up, that leaves no verdict, but their next start may give one.
+        let recovery = self.await_progress().await;
+        self.restart_returned_clients().await.and(recovery)
+    }
+
+    async fn await_progress(&self) -> Result<(), Failure> {
         self.record_steady_activity();
         match self.cluster.registers {
             Some(_) => {
@@ -67,7 +74,7 @@ impl<F: Facts> Running<F> {
         }
     }
 
-    fn recovery_limit(&self) -> Nanos {
+    pub(super) fn recovery_limit(&self) -> Nanos {
         limit(&self.runner.run.plan)
     }
 

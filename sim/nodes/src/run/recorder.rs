@@ -33,6 +33,8 @@ pub struct Recorder<S: System> {
     fact_counts: Vec<FactCounts>,
     /// Whether the run reports the starts of processes itself, with their releases.
     pub(crate) reports_starts: AtomicBool,
+    /// Whether facts are only counted, and no longer reach the checkers.
+    pub(crate) hides_facts: AtomicBool,
     /// Whether the trace keeps the contents of facts, for printing.
     detailed: bool,
     /// Whether the run is made for a report.
@@ -60,8 +62,18 @@ impl<S: System> Recorder<S> {
         let wants_messages = events.wants_messages();
         let fact_counts = (0..processes).map(|_| FactCounts::default()).collect();
         let reports_starts = AtomicBool::new(S::MANAGES_PROCESSES);
-        let (costs, evidence, frame_watcher) = Default::default();
-        Arc::new(Self { events, fact_counts, reports_starts, detailed, wants_messages, costs, evidence, frame_watcher })
+        let (costs, evidence, frame_watcher, hides_facts) = Default::default();
+        Arc::new(Self {
+            events,
+            fact_counts,
+            reports_starts,
+            hides_facts,
+            detailed,
+            wants_messages,
+            costs,
+            evidence,
+            frame_watcher,
+        })
     }
 
     /// Adds a row to the evidence of the run, unless it has that row.
@@ -107,7 +119,8 @@ impl<S: System> Recorder<S> {
         };
         // The facts of a dead incarnation have no stamp.
         if let Some(at) = handle.record_with(event) {
-            let is_checked = self.events.record_fact(node_id(handle.id()), handle.incarnation(), stamp(at), fact);
+            let is_checked = !self.hides_facts.load(Relaxed)
+                && self.events.record_fact(node_id(handle.id()), handle.incarnation(), stamp(at), fact);
             if let Some(FactCounts { all, checked }) = self.fact_counts.get(handle.id().number() as usize) {
                 all.store(all.load(Relaxed) + 1, Relaxed);
                 checked.store(checked.load(Relaxed) + u64::from(is_checked), Relaxed);

@@ -157,7 +157,7 @@ async fn require<S: System>(
     let watched = if clients.have_returned() { at_healing } else { &running };
     if has_finished || (has_progressed() && !watched.lack_answers()) {
         runner.run.recorder.with_targets(|recording| recording.makes_progress = true);
-        if let Some(gap) = clients.gap(had_returned) {
+        if let Some(gap) = clients.gap(had_returned && !runner.restarts_clients.load(Relaxed)) {
             runner.run.recorder.note(Row::Gap(Term::of_words(gap)));
         }
         return Ok(());

@@ -47,6 +47,8 @@ pub struct Runner<S: System> {
     machines: BTreeMap<String, Arc<Machine>>,
     /// Whether a rolling upgrade is under way. The next one waits for its end.
     pub(crate) is_upgrading: AtomicBool,
+    /// Whether the run starts the clients again that have returned, so that they leave no gap.
+    pub(crate) restarts_clients: AtomicBool,
     /// The node at which a rolling upgrade has stopped.
     pub(super) stuck_in_upgrade: Mutex<Option<String>>,
     /// The number of steps that pause the clients at the moment.
@@ -91,6 +93,7 @@ impl<S: System> Runner<S> {
             times,
             machines,
             is_upgrading: AtomicBool::new(false),
+            restarts_clients: AtomicBool::new(false),
             stuck_in_upgrade: Mutex::default(),
             client_pauses: AtomicUsize::new(0),
             lingering_ns: AtomicU64::new(0),

@@ -140,6 +140,11 @@ impl EventFeed {
         self.events.push(FeedEvent { at_ns, host, kind, text, fields: fields.to_string(), is_cut_off: false });
     }
 
+    /// Collects no more events.
+    pub fn stop(&mut self) {
+        self.is_open = false;
+    }
+
     /// Returns all events in the order of their times, and collects no more.
     pub fn close(&mut self) -> Vec<FeedEvent> {
         self.is_open = false;

@@ -25,6 +25,7 @@ impl RunState<'_> {
             self.last_reporters.insert(index, host);
             self.starts[host].has_reported_ready |= node.ready_fact.as_deref() == Some(name);
         }
+        *self.fact_counts.entry(host).or_default() += 1;
         self.obligations.meet(ObligationKind::Fact.named(name));
         self.event_feed.add_sdk_event(host, at_ns, name, fields);
         self.record(host, at_ns, body(name, fields));
@@ -45,6 +46,11 @@ impl RunState<'_> {
     /// Returns the node that last reported an entry of `facts`.
     pub fn last_reporter(&self, fact: &str) -> Option<usize> {
         self.last_reporters.get(&self.system.facts.iter().position(|listed| listed == fact)?).copied()
+    }
+
+    /// Returns how many entries of `facts` a machine has reported.
+    pub fn fact_count(&self, host: usize) -> u64 {
+        self.fact_counts.get(&host).copied().unwrap_or(0)
     }
 
     pub fn has_reported_ready(&self, node: usize) -> bool {

@@ -1,5 +1,7 @@
 //! Runs the `programs` of `[client]`: clients that only use the system, and report facts for the monitor.
 
+mod restarts;
+
 use std::process::ExitStatus;
 
 use machine::cluster::ProgramId;
@@ -51,9 +53,18 @@ pub(super) fn states(world: &World<'_>) -> Vec<(usize, bool)> {
     clients.map(|client| (client.host, !world.programs().has_exited(client.program))).collect()
 }
 
-fn find_client<'w>(world: &'w mut World<'_>, program: ProgramId) -> &'w mut Client {
+/// Returns `None` for a program that was started again, whose exit does not count.
+fn find_client<'w>(world: &'w mut World<'_>, program: ProgramId) -> Option<&'w mut Client> {
     let Started(clients) = world.state_mut();
-    clients.iter_mut().find(|client| client.program == program).expect("this workload started it")
+    clients.iter_mut().find(|client| client.program == program)
+}
+
+/// Starts the program at this position, and returns it with its machine.
+fn start(world: &mut World<'_>, number: usize) -> Result<(ProgramId, usize), Stop> {
+    let config = &world.system().client;
+    let host = world.machines().client(number % config.count as usize);
+    let program = client_shell_program(world.machines(), &config.programs[number], number);
+    Ok((world.spawn(host, Owner::Workload(NAME), &program)?, host))
 }
 
 impl Declared for Programs {
@@ -68,18 +79,19 @@ impl Declared for Programs {
 
 impl Workload for Programs {
     fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
-        if stage != Stage::Work {
-            return Ok(());
+        match stage {
+            Stage::Work => {
+                let mut clients = Vec::new();
+                for number in 0..world.system().client.programs.len() {
+                    let (program, host) = start(world, number)?;
+                    clients.push(Client { program, host, log_tail: LogTail::default() });
+                }
+                world.add_state(Started(clients));
+                Ok(())
+            }
+            Stage::RestartClients => restarts::require_answers(world),
+            _ => Ok(()),
         }
-        let (config, mut clients) = (&world.system().client, Vec::new());
-        for (number, command) in config.programs.iter().enumerate() {
-            let host = world.machines().client(number % config.count as usize);
-            let program =
-                world.spawn(host, Owner::Workload(NAME), &client_shell_program(world.machines(), command, number))?;
-            clients.push(Client { program, host, log_tail: LogTail::default() });
-        }
-        world.add_state(Started(clients));
-        Ok(())
     }
 
     fn status(&self, _: &World<'_>) -> Status {
@@ -87,15 +99,14 @@ impl Workload for Programs {
     }
 
     fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
-        find_client(world, printed.program).log_tail.push_line(printed.at_ns, printed.line);
+        if let Some(client) = find_client(world, printed.program) {
+            client.log_tail.push_line(printed.at_ns, printed.line);
+        }
         Ok(false)
     }
 
     fn on_exit(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        if status.success() {
-            return Ok(());
-        }
-        let client = find_client(world, program);
+        let Some(client) = find_client(world, program).filter(|_| !status.success()) else { return Ok(()) };
         let (host, last_lines) = (client.host, client.log_tail.error_line().unwrap_or_default());
         world.record_verdict(host, Err(ProgramFails(status, display_line(&last_lines))))
     }

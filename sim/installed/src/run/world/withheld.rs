@@ -33,6 +33,11 @@ impl World<'_> {
         self.withheld.push(failure);
     }
 
+    /// Hides all further events from the invariants and the monitor.
+    pub fn stop_event_feed(&mut self) {
+        self.run.event_feed.stop();
+    }
+
     /// Returns the events that invariants read, and collects no more.
     pub fn close_event_feed(&mut self) -> Vec<FeedEvent> {
         self.run.event_feed.close()

@@ -154,6 +154,8 @@ pub enum Stage {
     AfterLastStart,
     /// Let fresh clients work without faults. Only some plans have this stage.
     CalmPeriod,
+    /// Start the clients again that have returned. No invariant sees the events from here on.
+    RestartClients,
     /// Stop the run without a pass if this workload tested too little, and record what it could not check.
     Sufficiency,
 }

@@ -15,6 +15,7 @@
 //! | `busy` | after a restart, it refuses all requests for five seconds |
 //! | `ignores` | after a restart, it never answers every 50th request |
 //! | `sheds` | after a restart, it refuses four requests in five |
+//! | `mute` | after a restart, it answers no request |
 //! | `child-crashes` | after a restart, a child dies of SIGSEGV |
 //! | `ends` | after a restart, it exits at the first read |
 //! | `complains` | after a restart, it prints a long line that ends with `corrupt` |
@@ -77,7 +78,7 @@ pub fn serve(file: &str, switch: &str) -> io::Result<()> {
     let mut server = Server { switch, is_restarted, log, contents, earlier, answered, requests: 0, start };
     let mut ignored = Vec::new();
     for (number, connection) in (1_u64..).zip(TcpListener::bind(("0.0.0.0", PORT))?.incoming()) {
-        if switch == "ignores" && is_restarted && number.is_multiple_of(50) {
+        if is_restarted && (switch == "mute" || switch == "ignores" && number.is_multiple_of(50)) {
             ignored.push(connection);
         } else {
             reply(&connection?, |request| server.answer(request))?;

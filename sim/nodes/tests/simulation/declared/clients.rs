@@ -2,7 +2,7 @@
 
 use std::{future::pending, io, time::Duration};
 
-use env::{Bytes, Connection, Delivery, Env};
+use env::{Bytes, Connection, Delivery, Env, Open};
 use sim::cluster::{Cluster, Event, Me, check};
 
 use super::SECOND;
@@ -30,6 +30,8 @@ enum Client {
     RetriesWithoutFacts,
     HasNoTimeout,
     Returns,
+    /// It returns at its first failure, and panics if it starts again and gets an answer.
+    GivesUp,
     /// It finishes, but keeps reading from its connection.
     KeepsReading,
     /// It gives up on its last request, and keeps that connection.
@@ -73,6 +75,7 @@ async fn ask(env: &Env<Fact>) -> io::Result<Bytes> {
 }
 
 async fn client(env: Env<Fact>, behaviour: Client) -> io::Result<()> {
+    let is_restart = behaviour == Client::GivesUp && env.disk.open("started", Open::CreateNew).await.is_err();
     let finishes = [Client::Returns, Client::KeepsReading, Client::KeepsConnection].contains(&behaviour);
     for _ in 0..if finishes { 3 } else { u64::MAX } {
         env.sleep(PAUSE).await;
@@ -84,6 +87,9 @@ async fn client(env: Env<Fact>, behaviour: Client) -> io::Result<()> {
         let has_facts = ![Client::RetriesWithoutFacts, Client::HasNoTimeout].contains(&behaviour);
         if has_facts && matches!(answer, Some(Ok(answer)) if answer == "yes") {
             env.emit(Fact::Answered {});
+            assert!(!is_restart, "the system is not empty");
+        } else if behaviour == Client::GivesUp {
+            break;
         }
     }
     if behaviour == Client::KeepsReading {
@@ -119,6 +125,17 @@ fn heartbeats_do_not_hide_a_server_that_stops_answering() {
         cluster(server, client).test_command("run loss --seed 1", 1, "no client got an answer");
     }
     cluster(Server::NeverReplies, Client::Returns).test_command("run loss --seed 1", 3, "without any answer");
+}
+
+#[test]
+fn a_client_that_has_given_up_starts_again() {
+    for (server, status, text) in [
+        (Server::Sound, 0, "1 pass"),
+        (Server::SilentAfterRestart, 1, "user-1 was started again, and got no answer"),
+        (Server::RefusesAfterRestart, 3, "reported no fact"),
+    ] {
+        cluster(server, Client::GivesUp).test_command("run loss --seed 1", status, text);
+    }
 }
 
 #[test]
