@@ -283,6 +283,8 @@ terms! {
         KeptWithoutReads "kept-without-reads"
             "the workload's writes before `{0}`, for the {1} (this requires reads that query only `$NODE`, either at \
              `remember` or from a single surviving machine)",
+        EarlierLoss "earlier-loss"
+            "whether the {1} lost writes before `{0}`, in runs where a fault kept its replicas from catching up",
         KeptNoWrite "kept-no-write" "the workload's writes before `{0}`, in runs where no read of the {1} returned one",
     }
 

@@ -211,7 +211,8 @@ fn a_copy_that_lags_behind_a_restore_does_not_hide_the_rise_of_a_counter() {
              ./keeper {command} db-1' }}]\n",
             member("forgets increase p")
         );
-        replay(&system, "{ at = '1.2s', do = 'admin', name = 'p', node = 'db-1' }")
+        // The check of the replicas delays the backup, and clients must still add after it.
+        replay(&system, "{ at = '600ms', do = 'admin', name = 'p', node = 'db-1' }")
     };
     expect(restore("compact", "db-2"), 0, &[Checked("counter")]);
     expect(restore("break", "db-2"), 1, &[Cause("the sum does not rise")]);

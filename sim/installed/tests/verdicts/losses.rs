@@ -296,3 +296,23 @@ fn workers_start_again_after_all_have_failed_to() {
     let rounds = log.split("<admin-ended>").nth(1).and_then(|rest| rest.split(wording::FAULTS_END).next());
     assert!(status == 0 && rounds.is_some_and(|rounds| rounds.contains(wording::CALLS_ADD)), "{log}");
 }
+
+#[test]
+fn a_step_that_may_lose_writes_hides_no_earlier_loss() {
+    let failover =
+        "{ do = 'lose', may-lose = true }, { do = 'run', node = 'db-2', command = './keeper promote $NODE' }";
+    let drop = "{ do = 'run', command = './keeper break db-1' }, { do = 'wait', for = '300ms' }";
+    let before = "{ at = '500ms', do = 'admin', name = 'drop' }, ";
+    for (switch, status, sign) in [("", 0, Checked("set")), ("drops add operator", 1, Fingerprint("set/lost"))] {
+        for (earlier_step, steps) in [(before, failover.to_owned()), ("", format!("{drop}, {failover}"))] {
+            let system = format!(
+                "[node.db]\ncount = 2\ncommand = '/here/keeper member'\nenv = {{ SWITCH = '{switch}' }}\n\
+                 [admin.p]\nsteps = [{steps}]\n[admin.drop]\nsteps = [{drop}]\n[workload.set]\nlinearizable = false\n\
+                 add = './keeper add $NODE $VALUE'\nread = './keeper elements $NODE'\nevery = '60ms'\n\
+                 [run]\ntime = '3s'\nrecovery = '3s'\n"
+            );
+            let plan = format!("{earlier_step}{{ at = '1.5s', do = 'admin', name = 'p', node = 'db-1' }}");
+            Folder::new("").expect(&system, &plan, status, sign);
+        }
+    }
+}

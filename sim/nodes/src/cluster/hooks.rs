@@ -40,7 +40,7 @@ pub(super) fn run<F: Facts>(plan: &Plan<Declared<F>>, options: &RunOptions) -> O
     let (cluster, times) = (&installed::<F>().cluster, plan.setup.times());
     let mut config = RunConfig::of(plan);
     config.describe_frame = |_, frame| message_kind::<F>(frame).unwrap_or_default().to_owned();
-    // Each step may wait for each node, and the recovery for each key.
+    // Each step may wait for each node, and the recovery for each key, for silent clients and in the calm period.
     let waits = (plan.steps.len() * config.nodes.len()) as u64 + cluster.keys + 3 * harness::run::PATIENCE_FACTOR;
     config.limit += times.patience.duration() * waits as u32;
     if !cluster.operations.is_empty() {

@@ -14,6 +14,7 @@ use crate::{
         state::{Phase, Stop},
         world::{
             World,
+            data::Lag,
             workload::{Notification, Stage},
         },
     },
@@ -36,6 +37,8 @@ pub struct LossTracker {
     pub failover_reads: Vec<FailoverRead>,
     /// The data that had to survive the procedure's previous loss. `None` if it has not lost any yet.
     previously_kept: Option<RetainedData>,
+    /// The time at which the last check of the acknowledged writes ended.
+    checked_ns: Option<u64>,
 }
 
 /// A group of reads that showed a node's data just before a failover to it. If this node survives the loss that
@@ -66,6 +69,17 @@ impl LossTracker {
         let loses_majority = !lost_replicas.is_empty() && survivors.len() <= lost_replicas.len();
         let may_lose_by_default = if loses_shard { self.has_full_backup } else { loses_majority };
         may_lose.unwrap_or(may_lose_by_default).then_some(survivors)
+    }
+
+    /// Requires the acknowledged writes, before the first step of the procedure named `table` that may lose some.
+    pub fn check_before_loss(&mut self, world: &mut World<'_>, table: &str, lag: Lag) -> Result<(), Stop> {
+        if self.previously_kept.is_none() && self.checked_ns != Some(world.now_ns()) {
+            for data in world.readable_data() {
+                data.check_before_loss(world, table, lag)?;
+            }
+            self.checked_ns = Some(world.now_ns());
+        }
+        Ok(())
     }
 
     /// Waits until the replicas agree at the end of the admin procedure named `table`. A replica that has not discarded

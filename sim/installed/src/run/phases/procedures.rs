@@ -33,6 +33,7 @@ use crate::{
         state::{CommandError, Phase, RoleError, Stop},
         world::{
             World,
+            data::Lag,
             targets::resolve_role,
             workload::{Notification, Stage},
         },
@@ -131,7 +132,12 @@ impl<'a> Procedure<'a> {
 pub fn execute(world: &mut World<'_>, disks: &PreparedDisks, invocation: AdminInvocation) -> Result<(), Stop> {
     world.operator_mut().set_in_procedure(true);
     let last_data_node = world.machines().data_nodes().pop();
-    let losses = execute_table(world, disks, invocation, invocation.admin, invocation.node, CallerState::default())?;
+    let table_name = world.system().operator.admins[invocation.admin].name.as_str();
+    let mut caller = CallerState::default();
+    if lookahead::may_lose_writes(world, invocation.admin, invocation.node) {
+        caller.losses.check_before_loss(world, table_name, Lag::MustEnd)?;
+    }
+    let losses = execute_table(world, disks, invocation, invocation.admin, invocation.node, caller)?;
 
     for node in world.machines().nodes() {
         if world.servers().is_held_down(node) {
@@ -143,7 +149,6 @@ pub fn execute(world: &mut World<'_>, disks: &PreparedDisks, invocation: AdminIn
     if let Some(node) = last_data_node {
         require_data_node(world.run(), node)?;
     }
-    let table_name = world.system().operator.admins[invocation.admin].name.as_str();
     losses.await_stale_replicas(world, table_name)?;
 
     world.operator_mut().set_in_procedure(false);
@@ -215,6 +220,7 @@ fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Pro
     };
     let Some(survivors) = failover_survivors else { return apply_action(world, procedure, step, &nodes) };
 
+    procedure.losses.check_before_loss(world, &procedure.table.name, Lag::MayLast)?;
     // The system may fail over as soon as these servers stop. Clients would then see lost writes before the later
     // `lose` or `wipe` step tells the checkers to tolerate that.
     world.run_stage(Stage::Interrupt)?;
@@ -485,6 +491,7 @@ fn prepare_for_loss(
         procedure.losses.forbid_loss(world, &procedure.table.name);
         return Ok(());
     };
+    procedure.losses.check_before_loss(world, &procedure.table.name, Lag::MayLast)?;
     world.operator_mut().note_loss(Loss::Writes);
 
     let preferred_survivor =

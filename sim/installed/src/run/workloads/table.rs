@@ -10,6 +10,7 @@
 //! | `requests` | starts and stops workers, and makes single calls for the run itself |
 //! | `trial` | checks that each function succeeds before the first fault |
 //! | `loss` | reads the data that must survive a procedure that may lose writes |
+//! | `earlier_loss` | checks the acknowledged writes before such a procedure |
 //! | `final_reads` | makes the final write and the final reads after the faults |
 //! | `late_duplicates` | idles after the final reads, and looks for a redelivery |
 //! | `lease` | checks that a lease can be renewed and released after the faults |
@@ -17,6 +18,7 @@
 //! | `sufficiency` | decides whether the workload tested enough for a pass to count |
 
 mod calm_period;
+mod earlier_loss;
 mod final_reads;
 mod late_duplicates;
 mod lease;

@@ -50,6 +50,11 @@ pub trait DataAccess {
         Ok(None)
     }
 
+    /// Requires the acknowledged writes on all replicas, before the admin procedure named `table` may lose some.
+    fn check_before_loss(&self, _world: &mut World<'_>, _table: &str, _lag: Lag) -> Result<(), Stop> {
+        Ok(())
+    }
+
     /// Allows the admin procedure named `table`, such as a restore, to lose all earlier writes except those in
     /// `must_keep`. The script runs [`Stage::Interrupt`](super::workload::Stage::Interrupt) first.
     fn excuse_loss(&self, _world: &mut World<'_>, _table: &str, _must_keep: &RetainedData) -> Result<(), Stop> {
@@ -65,6 +70,15 @@ pub trait DataAccess {
     fn await_replicas(&self, _world: &mut World<'_>, _table: &str, _stale: &BTreeSet<usize>) -> Result<(), Stop> {
         Ok(())
     }
+}
+
+/// What it means if replicas keep differing before a loss of writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Lag {
+    /// They must catch up within the `recovery` time.
+    MustEnd,
+    /// An earlier step of the procedure may have detached one.
+    MayLast,
 }
 
 /// Why the replicas are being compared. This decides whether wrong data is reported.

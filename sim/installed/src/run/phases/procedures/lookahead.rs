@@ -3,7 +3,7 @@
 //! A runbook may stop the primary first, and discard its disk only in a later `lose` or `wipe` step. The system can
 //! fail over and lose writes as soon as the server stops, so the script must know at that point that a loss follows.
 
-use super::{Procedure, resolve_nodes};
+use super::{LossTracker, Procedure, resolve_nodes};
 use crate::{
     run::world::World,
     spec::operator::{ProcedureAction, ProcedureStep},
@@ -29,6 +29,30 @@ pub fn failover_survivors(world: &World<'_>, procedure: &Procedure<'_>, stopped:
         return None;
     }
     procedure.losses.survivors_if_lossy(world.machines(), &lost, may_lose)
+}
+
+/// Whether the `[admin.NAME]` table at `table_index` may lose writes if it works on `target`. A step with a role is
+/// taken to mean that node.
+pub fn may_lose_writes(world: &World<'_>, table_index: usize, target: usize) -> bool {
+    let peers = world.machines().peers(target);
+    let mut losses = LossTracker::default();
+    world.system().operator.admins[table_index].steps.iter().any(|step| {
+        let nodes = resolve_nodes(world, &step.node, target, &peers).unwrap_or_else(|| vec![target]);
+        match step.action {
+            ProcedureAction::Lose { may_lose } | ProcedureAction::Wipe { may_lose } => {
+                let is_lossy = losses.survivors_if_lossy(world.machines(), &nodes, may_lose).is_some();
+                losses.wiped_nodes.extend(nodes);
+                is_lossy
+            }
+            ProcedureAction::Start(_) => {
+                losses.wiped_nodes.retain(|node| !nodes.contains(node));
+                false
+            }
+            ProcedureAction::Remember => true,
+            ProcedureAction::Admin(nested) => nodes.into_iter().any(|node| may_lose_writes(world, nested, node)),
+            _ => false,
+        }
+    })
 }
 
 /// Finds the first `lose`, `wipe` or `start` step that an admin procedure will execute after its current step, in its

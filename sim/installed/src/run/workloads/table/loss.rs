@@ -23,7 +23,11 @@ use crate::{
     run::{
         phases::{loss::has_time_left, requests::kill_client},
         state::{Phase, Stop},
-        world::{World, data::DataAccess, workload::Stage},
+        world::{
+            World,
+            data::{DataAccess, Lag},
+            workload::Stage,
+        },
     },
     spec::terms::CoverageGap,
 };
@@ -33,7 +37,7 @@ use crate::{
 const READ_ATTEMPTS: usize = 2;
 
 /// The pause before the data that an admin procedure, such as a restore, must keep is read again.
-const REREAD_PAUSE: Nanos = Nanos::millis(250);
+pub const REREAD_PAUSE: Nanos = Nanos::millis(250);
 
 /// The pause between two checks of whether the replicas agree again after an admin procedure lost writes.
 const AGREEMENT_POLL_INTERVAL: Nanos = Nanos::millis(500);
@@ -51,6 +55,10 @@ impl DataAccess for TableWorkload {
         let read = |world: &mut World<'_>| read_data_to_keep(world, kind, admin_name, nodes);
         // A reader would never reach the end of a log that keeps growing.
         if kind == Kind::Log { without_load(world, read) } else { read(world) }
+    }
+
+    fn check_before_loss(&self, world: &mut World<'_>, admin_name: &str, lag: Lag) -> Result<(), Stop> {
+        super::earlier_loss::check(world, admin_name, lag)
     }
 
     fn excuse_loss(&self, world: &mut World<'_>, admin_name: &str, kept: &RetainedData) -> Result<(), Stop> {
@@ -76,10 +84,7 @@ impl DataAccess for TableWorkload {
         let began_ns = world.now_ns();
         let mut has_waited = false;
         while readable_kind(world).is_some() && world.machines().data_nodes().iter().any(|node| stale.contains(node)) {
-            let probe = start_worker(world, WorkerRole::Probe)?;
-            let do_agree = wait_for_worker(world, probe)?.is_ok() && do_replicas_agree(world, probe)?;
-            kill_client(world, worker_id(probe));
-            if do_agree || !has_time_left(world, began_ns) {
+            if probe_replicas(world)? || !has_time_left(world, began_ns) {
                 break;
             }
             world.run_for(AGREEMENT_POLL_INTERVAL)?;
@@ -95,9 +100,17 @@ impl DataAccess for TableWorkload {
 
 /// Returns the kind of the run's `[workload.KIND]` table, if there is one and its data can be read without changing it.
 /// Reading would empty a queue, and a lease has no data.
-fn readable_kind(world: &World<'_>) -> Option<Kind> {
+pub fn readable_kind(world: &World<'_>) -> Option<Kind> {
     let kind = world.find_state::<WorkerPool>()?.table().kind;
     if matches!(kind, Kind::Queue | Kind::Lease) { None } else { Some(kind) }
+}
+
+/// Returns whether a new worker finds the same items on all replicas.
+pub fn probe_replicas(world: &mut World<'_>) -> Result<bool, Stop> {
+    let probe = start_worker(world, WorkerRole::Probe)?;
+    let do_agree = wait_for_worker(world, probe)?.is_ok() && do_replicas_agree(world, probe)?;
+    kill_client(world, worker_id(probe));
+    Ok(do_agree)
 }
 
 /// Has the worker `probe` read the workload's data from each node that stores it, except damaged ones. Returns whether
@@ -189,7 +202,7 @@ fn was_all_data_lost(world: &mut World<'_>, kind: Kind, began_ns: u64) -> Result
 }
 
 /// Stops the workload's clients while `work` runs.
-fn without_load<T>(world: &mut World<'_>, work: impl FnOnce(&mut World<'_>) -> Result<T, Stop>) -> Result<T, Stop> {
+pub fn without_load<T>(world: &mut World<'_>, work: impl FnOnce(&mut World<'_>) -> Result<T, Stop>) -> Result<T, Stop> {
     if !pool(world).is_generating_load() {
         return work(world);
     }
