@@ -61,7 +61,8 @@ fn no_other_family_has_expensive_plans() {
         "[node.db]\ncommand = 'exec /here/keeper serve log'\n{caches}{}",
         CLIENT.replace("10s", "8s").replace("[client]", "[client]\nroutes = true")
     ));
-    for (seed, text, events_max) in [(5, "failed-call", 90_000), (45, "\"damage\"", 45_000), (180, "\"fill\"", 210_000)]
+    // Seed 45 ends with a calm period.
+    for (seed, text, events_max) in [(5, "failed-call", 90_000), (45, "\"damage\"", 90_000), (180, "\"fill\"", 210_000)]
     {
         assert_cheap(&folder, seed, text, events_max);
     }
