@@ -76,11 +76,10 @@ use self::{
     delivery::generate_delivery_knobs,
     families::{ChoicePolicy, Family, Turn},
     focus::Focus,
-    long_rounds::Pace,
     operations::OperationLoader,
     recordings::{Recordings, RecordingsView},
     settings::{
-        generate_admin_knobs, generate_calm_knob, generate_general_knobs, generate_survival_knobs, set_workload,
+        generate_calm_knob, generate_general_knobs, generate_late_knobs, generate_survival_knobs, set_workload,
     },
     situation::Situation,
     survival::PlanKind,
@@ -533,28 +532,6 @@ impl PlanRequest<'_> {
         let mut plan = Plan::<Installed>::new(self.scenario, self.seed, system.clone());
         plan.defects.clone_from(&self.options.defects);
         plan
-    }
-}
-
-/// Sets the knobs that are chosen after a plan's steps: how clients behave during admin commands, whether Python
-/// scripts are forked, and the extra time that the steps need.
-fn generate_late_knobs(plan: &mut Plan<Installed>, builder: &PlanBuilder<'_>, root: Seed, turn: &Turn<'_>) {
-    let system = builder.system;
-    let has_rounds = turn.family.has_long_rounds()
-        || matches!(turn.family, Family::ShortRounds | Family::Tour | Family::Lag | Family::Overlap);
-    if system.has_faults && has_rounds && !system.operator.admins.is_empty() {
-        generate_admin_knobs(plan, system, &mut root.split("admin").stream(), turn.family);
-    }
-    plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
-
-    if turn.pace == Pace::Waiting {
-        let overtime = Nanos(builder.fault_phase.0.saturating_mul(OVERTIME_FACTOR) + builder.extra_overtime.0);
-        plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
-        // A run keeps retrying the failed steps of an admin procedure, and after a `failed-call` step also single admin
-        // commands. `patience` ends the faults if those retries never succeed.
-        if system.operator.admins.iter().any(|admin| !admin.is_command || builder.allows(StepKind::FailedCall)) {
-            plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
-        }
     }
 }
 

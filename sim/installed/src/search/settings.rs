@@ -3,17 +3,19 @@
 //! `delays`, `delivery` and `loads` generate more specialised knobs, and some plan families override a few.
 
 use harness::{
-    Plan, Stream,
+    Plan, Seed, Stream,
     plan::{Nanos, Ratio, Size},
 };
 
 use super::{
     NANOS_PER_MILLI, OVERTIME_FACTOR, OVERTIME_MAX,
+    builder::PlanBuilder,
     families::{Family, Turn},
     loads, log_uniform_time,
+    long_rounds::Pace,
     short_rounds::Theme,
 };
-use crate::spec::{Installed, SystemFile, knobs, settings::SearchPart};
+use crate::spec::{Installed, SystemFile, knobs, settings::SearchPart, steps::StepKind};
 
 /// A plan that shortens the system file's `time` keeps a fault phase of at least this length.
 const SHORTENED_TIME_MIN: Nanos = Nanos::secs(8);
@@ -121,7 +123,7 @@ fn generate_value_size_knob(plan: &mut Plan<Installed>, system: &SystemFile, str
 
 /// Sets the knobs for a plan that runs admin commands. They often pause the clients when a command starts, or turn off
 /// the `[workload.KIND]` tables, because further writes can hide the state that the command leaves behind.
-pub fn generate_admin_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
+fn generate_admin_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
     if stream.ratio(2, 3) {
         plan.knobs.set(knobs::QUIET, Nanos::millis(stream.range(4..=10) * 100));
     }
@@ -169,6 +171,28 @@ pub fn generate_survival_knobs(plan: &mut Plan<Installed>, system: &SystemFile, 
     plan.knobs.set(knobs::BURST, 2);
     if system.searches_with(SearchPart::EarlyEnds) {
         plan.knobs.set(knobs::REST, Nanos::secs(1));
+    }
+}
+
+/// Sets the knobs that are chosen after a plan's steps: how clients behave during admin commands, whether Python
+/// scripts are forked, and the extra time that the steps need.
+pub fn generate_late_knobs(plan: &mut Plan<Installed>, builder: &PlanBuilder<'_>, root: Seed, turn: &Turn<'_>) {
+    let system = builder.system;
+    let has_rounds = turn.family.has_long_rounds()
+        || matches!(turn.family, Family::ShortRounds | Family::Tour | Family::Lag | Family::Overlap);
+    if system.has_faults && has_rounds && !system.operator.admins.is_empty() {
+        generate_admin_knobs(plan, system, &mut root.split("admin").stream(), turn.family);
+    }
+    plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
+
+    if turn.pace == Pace::Waiting {
+        let overtime = Nanos(builder.fault_phase.0.saturating_mul(OVERTIME_FACTOR) + builder.extra_overtime.0);
+        plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
+        // A run keeps retrying the failed steps of an admin procedure, and after a `failed-call` step also single admin
+        // commands. `patience` ends the faults if those retries never succeed.
+        if system.operator.admins.iter().any(|admin| !admin.is_command || builder.allows(StepKind::FailedCall)) {
+            plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::isolate::check_errno;
 
 /// A kernel feature that only some programs need.
 pub struct Feature {
-    /// What programs cannot use without it.
+    /// The calls that programs cannot use without it.
     pub calls: &'static str,
     /// The kernel option or version that provides it.
     pub source: &'static str,

@@ -72,7 +72,7 @@ pub trait DataAccess {
     }
 }
 
-/// What it means if replicas keep differing before a loss of writes.
+/// The consequence if replicas keep differing before a loss of writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Lag {
     /// They must catch up within the `recovery` time.
