@@ -57,11 +57,11 @@ fn an_at_most_one_without_a_claim_is_not_judged() {
             "{SERVER}count = 2\n[invariant.leads]\nlocal = true\nholds = 'at-most-one'\ncommand = '{command}'\n{RUN}[]"
         )
     };
-    for (command, sign) in [
-        ("true", Unmet(&["invariant", "leads"], &["no-claim"])),
-        ("[ $NODE = db-2 ] || echo leads", Met(&["invariant", "leads"])),
+    for (command, status, sign) in [
+        ("true", 3, Unmet(&["invariant", "leads"], &["no-claim"])),
+        ("[ $NODE = db-2 ] || echo leads", 0, Met(&["invariant", "leads"])),
     ] {
-        expect(run(&system(command), &[]), 0, &[sign]);
+        expect(run(&system(command), &[]), status, &[sign]);
     }
 }
 
@@ -103,7 +103,7 @@ fn a_default_run_proves_nothing_if_something_that_the_file_names_never_ran() {
 fn a_search_with_the_default_work_owes_all_and_goes_on_until_it_has_done_so() {
     let system = |work| {
         let node = "[node.db]\ncount = 3\nsetup = 'seq 99 >data'\ncommand = 'exec sleep 1d'\nready = 'true'\n";
-        Folder::new(&format!("{node}damage = ['data']\n[client]\nverify = 'true'\n{RUN}['kill']\nwork = {work}"))
+        Folder::new(&format!("{node}damage = ['data']\n{RUN}['kill']\nwork = {work}"))
     };
     let search = "run system.toml --work-max 1";
     expect(system(1_000_000).line(search), 0, &[Passed(1), Unmet(&["damage"], &[])]);
@@ -113,7 +113,7 @@ fn a_search_with_the_default_work_owes_all_and_goes_on_until_it_has_done_so() {
 #[test]
 fn the_second_seed_upgrades_and_rolls_back() {
     let node = "[node.db]\ncount = 2\ncommand = 'exec sleep 1d'\nupgrade = 'exec sleep 2d'\nready = 'true'\n";
-    let folder = Folder::new(&format!("{node}[client]\nverify = 'true'\n{RUN}['kill', 'upgrade']"));
+    let folder = Folder::new(&format!("{node}{RUN}['kill', 'upgrade']"));
     expect(folder.line("run system.toml faults --seed 2"), 0, &[Met(&["upgrade"]), Met(&["rollback"])]);
 }
 
