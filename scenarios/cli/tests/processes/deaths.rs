@@ -1,11 +1,11 @@
-//! Tests that each panic and each error of a process counts.
+//! Tests that each panic, each error and each silence of a process counts.
 
 use std::{io, thread};
 
 use cluster::{Me, Script, action::Action};
 use harness::plan::Node;
 
-use crate::{Cluster, ONCE, SECOND, power_loss, server, with_keys};
+use crate::{Bug, Cluster, Fact, ONCE, SECOND, ask, power_loss, server, with_keys};
 
 #[test]
 fn a_panic_fails_under_the_hook_of_the_service() {
@@ -57,4 +57,22 @@ fn an_error_in_a_shutdown_fails_and_an_endless_one_is_named() {
         Ok(())
     };
     cluster(hangs).test_command(ONCE, 0, "a shutdown of `server` never ended");
+}
+
+#[test]
+fn a_working_client_does_not_hide_one_that_gets_no_answer() {
+    for (bug, status, text) in [(None, 0, "1 pass"), (Some(Bug::RefusesKeyAfterRestart), 1, "client-2 got no answer")] {
+        let user = |env: env::Env<Fact>, me: Me| async move {
+            for number in 0..=u64::MAX {
+                env.sleep(SECOND).await;
+                let _ = ask(&env, format!("{}={number}", me.number + 1)).await;
+            }
+        };
+        server(bug)
+            .clients("user", 2, user)
+            .invariant("stores", || (), |(), event| matches!(event.fact?, Fact::Stored { .. }).then_some(Ok(())))
+            .recovers_within(2 * SECOND)
+            .scenario("s", power_loss)
+            .test_command(ONCE, status, text);
+    }
 }

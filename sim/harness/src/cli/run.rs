@@ -460,17 +460,19 @@ fn run_all(jobs: &Jobs<'_>, first: u64, should_stop: &(dyn Fn() -> bool + Sync))
     let mut numbers: Box<dyn Iterator<Item = u64> + Send> =
         Box::new(first_number.chain((0..total).filter(move |number| *number != first)));
     loop {
-        let mut cancellation = None;
+        let (mut further_jobs, mut cancellation) = (None, None);
         results.setup_failed = runner.run(&mut numbers, &mut |plan, done| {
             let flow = on_done(plan, done, &mut results, &mut overtime);
             // While this guard lives, other threads abort the preliminary runs with which they generate further plans.
-            // That would also abort a test's baseline, which must finish.
-            cancellation = (flow.is_break() && !is_test).then(interrupt::Cancellation::begin);
+            // Further jobs would lack those, and a test's baseline must finish too.
+            if flow.is_break() && further_jobs.insert(overtime.further_jobs(&results)).is_empty() && !is_test {
+                cancellation = Some(interrupt::Cancellation::begin());
+            }
             flow
         })?;
         drop(cancellation);
 
-        let further_jobs = overtime.further_jobs(&results);
+        let further_jobs = further_jobs.unwrap_or_else(|| overtime.further_jobs(&results));
         if further_jobs.is_empty() {
             break;
         }

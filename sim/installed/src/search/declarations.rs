@@ -9,7 +9,7 @@ use harness::{
 
 use super::{
     builder::{ANY_NODE, PlanBuilder},
-    chain::Chain,
+    chain::{Chain, UNTIL_HEALED},
 };
 use crate::spec::{
     failpoints::Failpoint,
@@ -29,6 +29,11 @@ const FAULT_TIME: Nanos = Nanos::secs(2);
 
 /// The number of writes before and after the subject of a plan.
 const WRITES: u64 = 8;
+
+/// A lagging machine misses this many writes, and up to this many commands on each of a few others.
+const MISSED_WRITES: u64 = 32;
+const COMMANDS_MAX: usize = 4;
+const COMMAND_MACHINES_MAX: usize = 4;
 
 /// The subject of a plan.
 #[derive(Clone)]
@@ -83,8 +88,8 @@ impl<'a> PlanBuilder<'a> {
             }
             Declaration::Failpoints(points) => {
                 for (point, machines) in points {
-                    let has_outage = true;
-                    chain.add_failpoint_round(point, &machines, has_outage);
+                    chain.work_with_failpoint(point, &machines);
+                    chain.add_catch_up(&machines);
                     chain.then(Action::Heal { node: None });
                     chain.work_for(1);
                 }
@@ -153,6 +158,27 @@ impl Chain<'_, '_> {
             // A program may take a long time to stop, and the next change must not overtake this one.
             self.wait_for(On::new("ready", self.builder.fault_phase).by(&Node::new(node)));
             self.work_for(2);
+        }
+    }
+
+    /// Lets one machine miss writes and all admin commands, and then return. Many failpoints are on that path.
+    fn add_catch_up(&mut self, machines: &[String]) {
+        let (lagging, others) = machines.split_last().expect("a table has a machine");
+        let (node, can_lag) = (Target::new(lagging), !others.is_empty() && self.builder.allows(StepKind::Isolate));
+        if can_lag {
+            let isolation = self.builder.fault_action(StepKind::Isolate, node.clone(), UNTIL_HEALED);
+            self.then(isolation);
+            self.work_for(MISSED_WRITES);
+        }
+        // A command such as a compaction may matter only on the leader.
+        for machine in machines.iter().take(others.len().clamp(1, COMMAND_MACHINES_MAX)) {
+            self.add_commands(machine, None, COMMANDS_MAX);
+        }
+        if can_lag {
+            self.then(Action::Heal { node: Some(node) });
+            self.builder.add_overtime(FAULT_TIME);
+            self.delay(FAULT_TIME);
+            self.work_for(WRITES);
         }
     }
 

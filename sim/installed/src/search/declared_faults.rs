@@ -68,10 +68,7 @@ impl<'a> PlanBuilder<'a> {
 
             chain.work_briefly();
             match subject {
-                Subject::Failpoint(point) => {
-                    let has_outage = chain.builder.stream.ratio(1, 2);
-                    chain.add_failpoint_round(point, &machines, has_outage);
-                }
+                Subject::Failpoint(point) => chain.add_failpoint_round(point, &machines),
                 Subject::Address => {
                     let moves = if chain.builder.stream.ratio(2, 3) { Moves::Rolling } else { Moves::Simultaneous };
                     chain.add_address_round(&machines, moves);
@@ -132,25 +129,30 @@ impl<'a> PlanBuilder<'a> {
 
 impl Chain<'_, '_> {
     /// Appends steps that turn a point on, and then lead the system through writes, admin commands and an outage.
-    pub(super) fn add_failpoint_round(&mut self, point: &Failpoint, machines: &[String], has_outage: bool) {
-        for machine in machines {
-            let action = self.builder.failpoint_action(Target::new(machine), point, UNTIL_HEALED);
-            self.then(action);
-        }
-        self.work_for(SKIPPED_HITS_MAX + 2);
+    fn add_failpoint_round(&mut self, point: &Failpoint, machines: &[String]) {
+        self.work_with_failpoint(point, machines);
         let count_max = 3;
         self.add_commands(ANY_NODE, None, count_max);
 
         let is_leader = self.builder.stream.ratio(1, 2);
         let target = if is_leader { self.builder.pick_leader() } else { self.builder.pick_target() };
         if let Some(outage) = self.builder.pick_outage(target, OUTAGE_TIME)
-            && has_outage
+            && self.builder.stream.ratio(1, 2)
         {
             self.then(outage);
             self.work_for(4);
             self.delay(OUTAGE_TIME);
         }
         self.work_for(2);
+    }
+
+    /// Appends steps that turn a point on, and wait for enough writes to make it fire.
+    pub(super) fn work_with_failpoint(&mut self, point: &Failpoint, machines: &[String]) {
+        for machine in machines {
+            let action = self.builder.failpoint_action(Target::new(machine), point, UNTIL_HEALED);
+            self.then(action);
+        }
+        self.work_for(SKIPPED_HITS_MAX + 2);
     }
 
     /// Appends steps that move the machines one after another, as a rolling update does, or all at once.

@@ -65,6 +65,8 @@ struct Running {
     /// The names of the machines for which each restricted admin table may run.
     allowed: BTreeMap<String, Vec<String>>,
     last_line: String,
+    /// Only the run without faults needs it.
+    received_at_half: Option<Vec<u64>>,
 }
 
 /// The results of one property.
@@ -137,6 +139,10 @@ impl Workload for Monitor {
 
     fn poll(&self, world: &mut World<'_>) -> Result<(), Stop> {
         let now_ns = world.now_ns();
+        if world.find_state::<Running>().is_some_and(|running| running.received_at_half.is_none()) {
+            let received = Baseline::received_at_half(world);
+            world.state_mut::<Running>().received_at_half = received;
+        }
         let is_due = world.find_state::<Running>().is_some_and(|running| now_ns >= running.next_batch_ns);
         if is_due { send_events(world) } else { Ok(()) }
     }
@@ -188,8 +194,18 @@ fn start(world: &mut World<'_>) -> Result<(), Stop> {
     program.environment.push((EVENTS_VARIABLE.to_owned(), EVENTS_FILE.to_owned()));
     world.spawn(world.machines().operator(), Owner::Workload(NAME), &program)?;
     let results = vec![Results::default(); config.properties.len()];
-    let (checked_ns, allowed, last_line) = Default::default();
-    world.add_state(Running { file, sent: 0, seen: 0, next_batch_ns: 0, results, checked_ns, allowed, last_line });
+    let (checked_ns, allowed, last_line, received_at_half) = Default::default();
+    world.add_state(Running {
+        file,
+        sent: 0,
+        seen: 0,
+        next_batch_ns: 0,
+        results,
+        checked_ns,
+        allowed,
+        last_line,
+        received_at_half,
+    });
     Ok(())
 }
 

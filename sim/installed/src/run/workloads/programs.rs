@@ -4,7 +4,7 @@ mod restarts;
 
 use std::process::ExitStatus;
 
-use machine::cluster::ProgramId;
+use machine::cluster::{HostId, ProgramId};
 
 use super::{WorkloadKind, include_if};
 use crate::{
@@ -51,6 +51,11 @@ impl FrozenText for ProgramFails {
 pub(super) fn states(world: &World<'_>) -> Vec<(usize, bool)> {
     let clients = world.find_state::<Started>().into_iter().flat_map(|started| &started.0);
     clients.map(|client| (client.host, !world.programs().has_exited(client.program))).collect()
+}
+
+/// Returns the number of bytes that a client machine has received from the nodes.
+pub(super) fn received_bytes(world: &World<'_>, host: usize) -> u64 {
+    world.machines().nodes().map(|node| world.run().cluster.wire.delivered(node as HostId, host as HostId)).sum()
 }
 
 /// Returns `None` for a program that was started again, whose exit does not count.

@@ -6,7 +6,7 @@ use harness::plan::Nanos;
 use serde::{Deserialize, Serialize};
 
 use super::{Running, properties};
-use crate::run::{workloads::programs, world::World};
+use crate::run::{state::Phase, workloads::programs, world::World};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Baseline {
@@ -16,6 +16,8 @@ pub struct Baseline {
     pub(super) programs: BTreeSet<usize>,
     /// The names of the properties that keep checking the events of those programs.
     pub(super) of_programs: BTreeSet<String>,
+    /// Whether all of those programs keep getting answers.
+    pub(super) are_all_answered: bool,
 }
 
 /// Fewer results do not show that they recur.
@@ -24,6 +26,13 @@ const STEADY_RESULTS_MIN: u64 = 3;
 impl Baseline {
     /// The length of that run. A result goes on if one comes in the second half.
     pub const LENGTH: Nanos = Nanos::secs(32);
+
+    /// Returns the result of [`received`], if the second half of such a run has begun.
+    pub(super) fn received_at_half(world: &mut World<'_>) -> Option<Vec<u64>> {
+        let is_late =
+            world.phase() >= Phase::Work && world.now_ns() >= world.run().faults_began_ns() + Self::LENGTH.0 / 2;
+        is_late.then(|| received(world))
+    }
 
     pub fn observed_in(world: &World<'_>) -> Self {
         let mut baseline = Self::default();
@@ -42,6 +51,21 @@ impl Baseline {
                 baseline.programs.insert(position);
             }
         }
+        baseline.are_all_answered =
+            running.received_at_half.as_ref().is_some_and(|before| first_unanswered(world, before).is_none());
         baseline
     }
+}
+
+/// Returns the number of bytes that the machine of each program has received.
+pub(super) fn received(world: &World<'_>) -> Vec<u64> {
+    programs::states(world).into_iter().map(|(host, _)| programs::received_bytes(world, host)).collect()
+}
+
+/// Returns the machine of a running program that has received nothing since the numbers `before`.
+pub(super) fn first_unanswered(world: &World<'_>, before: &[u64]) -> Option<usize> {
+    let mut all = programs::states(world).into_iter().zip(before);
+    let ((host, _), _) =
+        all.find(|((host, is_running), bytes)| *is_running && programs::received_bytes(world, *host) == **bytes)?;
+    Some(host)
 }

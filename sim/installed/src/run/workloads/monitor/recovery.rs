@@ -7,7 +7,11 @@ use harness::{
     verdict::Class,
 };
 
-use super::{Running, baseline::Baseline, catch_up, properties};
+use super::{
+    Running,
+    baseline::{self, Baseline},
+    catch_up, properties,
+};
 use crate::{
     run::{
         state::Stop,
@@ -27,6 +31,7 @@ pub fn require_recovery(world: &mut World<'_>) -> Result<(), Stop> {
     catch_up(world)?;
     require_progress(world)?;
     require_each_invariant(world)?;
+    require_each_answer(world)?;
     require_goals(world)
 }
 
@@ -58,8 +63,7 @@ fn missing_progress(world: &World<'_>) -> Option<String> {
     let states = programs::states(world);
     let is_silent = |host: &usize| running.checked_ns.get(host).is_none_or(|at_ns| *at_ns < fresh_ns(world));
     // If some programs wait without faults, as for a lock, others may wait after them. One may use only a lost machine.
-    let has_lost_machine = world.system().members().any(|node| world.machines().is_absent(node));
-    let needs_each = baseline.programs.len() == states.len() && !has_lost_machine;
+    let needs_each = baseline.programs.len() == states.len() && !has_lost_machine(world);
     for (position, (host, is_running)) in states.iter().enumerate() {
         if *is_running
             && is_silent(host)
@@ -118,6 +122,26 @@ fn require_each_invariant(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(name) = silent_invariant(world) else { return Ok(()) };
     let detail = format!("no program reported an event that `{name}` checks for {limit} after all faults ended");
     report(world, PROGRESS_CHECK, "no-progress", detail)
+}
+
+/// One working client must not hide another that the servers ignore, even if neither reports facts.
+fn require_each_answer(world: &mut World<'_>) -> Result<(), Stop> {
+    let is_expected = world.state::<Baseline>().are_all_answered && world.faults().any_injected();
+    if !is_expected || programs::states(world).is_empty() || has_lost_machine(world) {
+        return Ok(());
+    }
+    world.run_until(fresh_ns(world), &|_| false)?;
+    let (before, limit) = (baseline::received(world), Nanos(world.system().limits.recovery.0 * PATIENCE_FACTOR));
+    let until_ns = world.deadline_after(limit);
+    work_until(world, until_ns, &|world| baseline::first_unanswered(world, &before).is_none())?;
+    let Some(host) = baseline::first_unanswered(world, &before) else { return Ok(()) };
+    let detail =
+        format!("the program on {} got no answer for {limit} after all faults ended", world.machine_name(host));
+    report(world, PROGRESS_CHECK, "no-progress", detail)
+}
+
+fn has_lost_machine(world: &World<'_>) -> bool {
+    world.system().members().any(|node| world.machines().is_absent(node))
 }
 
 fn require_goals(world: &mut World<'_>) -> Result<(), Stop> {

@@ -5,7 +5,7 @@
 use harness::{plan::Nanos, run::Failure, verdict::Class};
 use machine::cluster::{HostId, ProgramId};
 
-use super::{start, states};
+use super::{received_bytes, start, states};
 use crate::{
     facts::frozen::NoRecovery,
     run::{phases::recovery::report_no_recovery, state::Stop, world::World},
@@ -32,10 +32,10 @@ struct Activity {
 
 impl Activity {
     fn on(world: &World<'_>, host: usize) -> Self {
-        let delivered = |from: usize, to: usize| world.run().cluster.wire.delivered(from as HostId, to as HostId);
+        let sent = |node: usize| world.run().cluster.wire.delivered(host as HostId, node as HostId);
         Self {
-            sent_bytes: world.machines().nodes().map(|node| delivered(host, node)).sum(),
-            received_bytes: world.machines().nodes().map(|node| delivered(node, host)).sum(),
+            sent_bytes: world.machines().nodes().map(sent).sum(),
+            received_bytes: received_bytes(world, host),
             facts: world.run().fact_count(host),
         }
     }
