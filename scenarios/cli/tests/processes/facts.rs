@@ -58,3 +58,12 @@ fn a_search_owes_a_fact_whose_message_was_changed() {
     let reworded = |index| tracing::info!(index, is_stale = true, "served a read");
     cluster(reworded).test_command(search, 3, "a node logs `served a read` instead");
 }
+
+#[test]
+fn the_events_of_a_client_are_facts() {
+    let user = |_, _| async {
+        tracing::info!(index = 1, is_stale = true, "read served");
+        std::future::pending::<()>().await;
+    };
+    cluster(|_| ()).clients("user", 1, user).test_command(ONCE, 1, "fresh/violated");
+}

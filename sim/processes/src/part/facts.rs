@@ -43,6 +43,8 @@ struct Reporter {
     traced_kinds: Vec<FactSpec>,
     /// For each of them, whether the run knows that it may be hidden.
     is_suspected: Vec<AtomicBool>,
+    /// The crate that defines the facts.
+    crate_name: &'static str,
     /// The name of a client, and the file of the SDK.
     client: Option<(String, File)>,
 }
@@ -57,11 +59,11 @@ pub fn layer<S: Subscriber>() -> impl Layer<S> {
 pub(super) fn begin<F: Facts>(cluster: &Definition<F>, client: Option<String>) {
     let has_own_subscriber = cluster.has_own_subscriber && client.is_none();
     let open = || File::options().append(true).open(variable("ANTITHESIS_SDK_LOCAL_OUTPUT")).expect("each run has it");
-    // A client may use the node's library, whose events are no facts of the cluster.
-    let traced_kinds = if cluster.has_traced_facts && client.is_none() { F::kinds() } else { Vec::new() };
+    let traced_kinds = if cluster.has_traced_facts { F::kinds() } else { Vec::new() };
     let reporter = REPORTER.get_or_init(|| Reporter {
         is_suspected: traced_kinds.iter().map(|_| AtomicBool::new(false)).collect(),
         traced_kinds,
+        crate_name: cluster.crate_name,
         client: client.map(|name| (name, open())),
     });
     if !has_own_subscriber {
@@ -74,15 +76,26 @@ pub(super) fn begin<F: Facts>(cluster: &Definition<F>, client: Option<String>) {
 }
 
 impl Reporter {
+    /// A client may use the node's library, whose events are then no facts of the cluster.
+    fn is_source_of_facts(&self, metadata: &Metadata<'_>) -> bool {
+        let crate_name = metadata.module_path().and_then(|path| path.split("::").next());
+        self.client.is_none() || crate_name == Some(self.crate_name)
+    }
+
     fn may_be_fact(&self, metadata: &Metadata<'_>) -> bool {
         // A thread may log while its variables are destroyed.
         let may_be_fact = |places: &RefCell<RuledOut>| places.borrow().may_be_fact(metadata, &self.traced_kinds);
-        !self.traced_kinds.is_empty() && RULED_OUT.try_with(may_be_fact).unwrap_or(true)
+        !self.traced_kinds.is_empty()
+            && self.is_source_of_facts(metadata)
+            && RULED_OUT.try_with(may_be_fact).unwrap_or(true)
     }
 
     /// Reports an event if it is a fact, and otherwise returns its contents.
     fn take_fact(&self, event: &Event<'_>) -> Option<Line> {
         let line = Line::of(event);
+        if !self.is_source_of_facts(event.metadata()) {
+            return Some(line);
+        }
         if self.traced_kinds.iter().any(|kind| kind.name == line.message) {
             self.report(&line.message, line.fields);
             return None;
@@ -96,7 +109,7 @@ impl Reporter {
 
     /// Tells the run that the search must see this fact, because something may hide it.
     fn suspect(&self, position: usize, why: &str) {
-        if !self.is_suspected[position].swap(true, Relaxed) {
+        if self.client.is_none() && !self.is_suspected[position].swap(true, Relaxed) {
             let line = json!({ HIDDEN_FACT: [self.traced_kinds[position].name, why] });
             let _ = io::stderr().write_all(format!("\n{line}\n").as_bytes());
         }
