@@ -7,6 +7,7 @@ use std::{
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Command, ExitCode, Stdio},
+    time::UNIX_EPOCH,
 };
 
 use cluster::{
@@ -16,7 +17,7 @@ use cluster::{
     test::{self, Expectation, KeptPlans, Runner, Simulation, Workspace},
 };
 use env::event::Facts;
-use runs::run::TEST_PID_VARIABLE;
+use runs::{run::TEST_PID_VARIABLE, sources};
 
 use crate::system_file::{self, LinkedProgram, SystemFile, WORK_MAX};
 
@@ -172,8 +173,14 @@ fn write_files(directory: &Path, file: &SystemFile, links: &[(String, PathBuf)])
 /// Lets each command notice that a binary is older than its sources.
 fn list_sources(directory: &Path, file: &SystemFile, workspace: &Workspace) -> io::Result<()> {
     workspace.list_test_sources(&directory.join(system_file::TEST_LINK))?;
-    let mut current = file.programs.iter().filter(|program| !program.is_release);
-    current.try_for_each(|program| workspace.list_program_sources(&directory.join(&program.link)))
+    let current: Vec<&String> = file.programs.iter().filter(|it| !it.is_release).map(|it| &it.link).collect();
+    // Nothing would rebuild a program that the test no longer has.
+    for name in sources::listed_binaries(directory) {
+        if name != system_file::TEST_LINK && !current.contains(&&name) {
+            sources::write_list(&directory.join(name), &[], UNIX_EPOCH)?;
+        }
+    }
+    current.iter().try_for_each(|link| workspace.list_program_sources(&directory.join(link)))
 }
 
 impl Prepared {

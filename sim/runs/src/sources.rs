@@ -1,6 +1,7 @@
 //! Notices that a binary is older than its sources, so that runs of it would say nothing about them.
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
     time::SystemTime,
@@ -57,13 +58,15 @@ pub fn write_list(binary: &Path, sources: &[PathBuf], checked: SystemTime) -> io
     fs::File::open(path)?.set_modified(checked)
 }
 
+/// Returns the names of the binaries in a directory that have a list of sources.
+pub fn listed_binaries(directory: &Path) -> BTreeSet<String> {
+    let names = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.filter_map(|name| Some(name.to_str()?.strip_suffix(LIST_SUFFIX)?.to_owned())).collect()
+}
+
 /// Applies [`require_listed_current`] to each binary in a directory.
 pub fn require_all_listed_current(directory: &Path) -> Result<(), StaleBinary> {
-    let names = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.file_name());
-    let mut binaries: Vec<_> =
-        names.filter_map(|name| Some(name.to_str()?.strip_suffix(LIST_SUFFIX)?.to_owned())).collect();
-    binaries.sort();
-    binaries.iter().try_for_each(|name| require_listed_current(&directory.join(name)))
+    listed_binaries(directory).iter().try_for_each(|name| require_listed_current(&directory.join(name)))
 }
 
 /// Fails if a binary is older than a source that [`write_list`] has listed, unless it is the test that runs this

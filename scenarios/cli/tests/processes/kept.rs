@@ -35,7 +35,7 @@ fn commands_refuse_a_test_that_is_older_than_its_sources() {
         "counts-up/violated",
     );
 
-    let name = "../reenact/reenact-cli/kept-commands_refuse_a_test_that_is_older_than_its_sources.processes";
+    let name = "../reenact/kept-commands_refuse_a_test_that_is_older_than_its_sources.processes";
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let sources = fs::read_to_string(directory.join("test.sources")).unwrap();
     for source in ["tests/processes/kept.rs", "cluster/src/lib.rs", "Cargo.lock"] {

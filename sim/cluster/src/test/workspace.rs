@@ -46,9 +46,13 @@ impl Workspace {
 
     /// Lists the sources of the running test beside `link`, so that later commands can refuse an outdated build.
     pub fn list_test_sources(&self, link: &Path) -> io::Result<()> {
-        let (Some(root), Ok(package)) = (self.root(), std::env::var("CARGO_PKG_NAME")) else { return Ok(()) };
+        let manifest = std::env::var_os("CARGO_MANIFEST_DIR").map(|directory| Path::new(&directory).join("Cargo.toml"));
+        let is_own = |member: &&Value| manifest.as_deref() == Some(Path::new(text(&member["manifest_path"])));
+        let (Some(root), Some(package)) = (self.root(), items(&self.metadata["packages"]).find(is_own)) else {
+            return Ok(());
+        };
         let binary = std::env::current_exe()?;
-        let packages = self.local_packages(&package, true);
+        let packages = self.local_packages(text(&package["name"]), true);
         let members = items(&self.metadata["packages"]).filter(|member| packages.contains(text(&member["name"])));
         let mut manifests = vec![root.join("Cargo.toml"), root.join("Cargo.lock")];
         manifests.extend(members.map(|member| PathBuf::from(text(&member["manifest_path"]))));

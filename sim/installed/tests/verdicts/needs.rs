@@ -69,6 +69,19 @@ fn a_pass_proves_nothing_with_another_choice_or_a_new_excuse() {
 }
 
 #[test]
+fn a_variable_of_the_client_may_become_literal_but_must_keep_its_value() {
+    let system = |table: &str| format!("{SERVER}[client]\ncommand = 'sleep 1'\n{table}\n");
+    let folder = with_failure(&system("env = { MODE = 'a' }"), ENDS, 1);
+    let lack = Lacked(&["setting", "client.env.MODE"]);
+    folder.write("recover", "");
+    for (table, is_changed) in [("literal-env = { MODE = 'a' }", false), ("literal-env = { MODE = 'b' }", true)] {
+        folder.write("system.toml", &system(table));
+        let found = folder.line("replay target/kept --system system.toml --seeds 1");
+        assert_eq!(found.has(lack), is_changed, "{found}");
+    }
+}
+
+#[test]
 fn the_passes_of_other_seeds_do_not_make_up_for_an_excused_failure() {
     let recover = "/here/keeper one-in 2 && mkdir again && { echo cannot recover; exit 1; }";
     let folder = with_failure(SERVER, recover, 1);

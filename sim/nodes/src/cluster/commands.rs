@@ -139,7 +139,7 @@ fn serve<F: Facts>(cluster: Definition<F>, test: &str) -> ! {
 
 /// Reports print commands with the path of the test's binary, which cargo does not rebuild for them.
 fn require_current_build() -> Result<(), StaleBinary> {
-    let is_command = !harness::pool::worker::is_worker() && std::env::var_os("CARGO_PKG_NAME").is_none();
+    let is_command = !harness::pool::worker::is_worker() && std::env::var_os("CARGO_MANIFEST_DIR").is_none();
     let binary = std::env::current_exe().ok().filter(|_| is_command);
     binary.map_or(Ok(()), |binary| sources::require_listed_current(&binary))
 }

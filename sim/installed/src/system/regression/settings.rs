@@ -18,8 +18,12 @@ use crate::{
 /// there.
 pub fn risky_changes(plan: &Plan<Installed>, current: &SystemFile, failure: &RecordedFailure) -> Vec<Term> {
     // Ignore references to variables. Secrets may differ between users, and `needs` tracks the other variables.
-    let settings =
-        |file: &SystemFile| flat::flatten(&secrets::references_to_wildcards(&file.text, Path::new(&file.directory)));
+    let settings = |file: &SystemFile| {
+        let keys = flat::flatten(&secrets::references_to_wildcards(&file.text, Path::new(&file.directory)));
+        // A variable may move between these two tables.
+        let unified = keys.into_iter().map(|(key, value)| (key.replace("client.literal-env.", "client.env."), value));
+        unified.collect::<flat::FlatKeys>()
+    };
     let old = settings(&plan.setup);
     let new = settings(current);
     let context = ChangeContext { plan, current, failure };
