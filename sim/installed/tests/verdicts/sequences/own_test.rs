@@ -117,7 +117,7 @@ impl Session {
                     todo) echo \"not ok - $1 # TODO\" ;; *) echo \"ok - $1 # TODO\" ;; esac"
             }
             _ => {
-                "case $2 in ok) tag=system-out ;; failed) tag=failure ;; skipped) tag=skipped ;; *) tag=flakyFailure ;; esac\n\
+                "case $2 in ok) tag=system-out ;; failed) tag=failure ;; *) tag=skipped ;; esac\n\
                   echo \"<testcase name='$1'><$tag/></testcase>\" > out/$1.xml"
             }
         };
