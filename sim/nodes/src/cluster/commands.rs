@@ -138,6 +138,7 @@ fn serve<F: Facts>(cluster: Definition<F>, test: &str) -> ! {
 }
 
 /// Reports print commands with the path of the test's binary, which cargo does not rebuild for them.
+#[expect(clippy::disallowed_methods, reason = "no simulation has begun")]
 fn require_current_build() -> Result<(), StaleBinary> {
     let is_command = !harness::pool::worker::is_worker() && std::env::var_os("CARGO_MANIFEST_DIR").is_none();
     let binary = std::env::current_exe().ok().filter(|_| is_command);
