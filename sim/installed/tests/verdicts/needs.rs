@@ -70,7 +70,9 @@ fn a_pass_proves_nothing_with_another_choice_or_a_new_excuse() {
 
 #[test]
 fn a_variable_of_the_client_may_become_literal_but_must_keep_its_value() {
-    let system = |table: &str| format!("{SERVER}[client]\nprograms = ['sleep 1d']\n{table}\n");
+    let server = SERVER.replace("sleep 1d", "/here/keeper serve log");
+    let client = "[client]\nwrite = './keeper set db $KEY $VALUE'\nread = './keeper get db $KEY'\n";
+    let system = |table: &str| format!("{server}{client}{table}\n");
     let folder = with_failure(&system("env = { MODE = 'a' }"), ENDS, 1);
     let lack = Lacked(&["setting", "client.env.MODE"]);
     folder.write("recover", "");
