@@ -6,9 +6,9 @@
 use harness::plan::Nanos;
 
 use super::{
-    loss::{REREAD_PAUSE, probe_replicas, readable_kind, without_load},
+    loss::{REREAD_PAUSE, probe_replicas, read_node_data, readable_kind, without_load},
     pool,
-    requests::{read_all_data, start_worker, wait_for_worker},
+    requests::{start_worker, wait_for_worker},
     state::WorkerRole,
     worker_id,
 };
@@ -74,7 +74,9 @@ fn read_replicas(world: &mut World<'_>) -> Result<bool, Stop> {
             if !world.clients().get(worker_id(reader)).is_gone() {
                 let name = world.machine_name(node);
                 pool(world).set_final_read_target(reader, name);
-                have_answered &= read_all_data(world, reader, node)?.is_ok();
+                // A follower of a log may be slow to deliver its first entry.
+                let may_lag = true;
+                have_answered &= read_node_data(world, reader, node, may_lag, began_ns, &mut Vec::new())?;
             }
         }
         kill_client(world, worker_id(reader));

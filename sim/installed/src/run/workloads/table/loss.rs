@@ -216,7 +216,7 @@ pub fn without_load<T>(world: &mut World<'_>, work: impl FnOnce(&mut World<'_>) 
 /// to `all_results`. Returns false if a read fails, or if it may show the data of another replica.
 ///
 /// `began_ns` is the start of the first attempt, from which the recovery time is measured.
-fn read_node_data(
+pub fn read_node_data(
     world: &mut World<'_>,
     reader: usize,
     node: usize,
