@@ -234,7 +234,7 @@ fn a_copy_gets_time_to_go_back_after_a_restore() {
              {{ do = 'run', command = './keeper catch-up db-2 && ./keeper promote db-2' }}, {{ do = 'wipe' }}, {RESTORE}, \
              {{ do = 'run', command = '(sleep 1; ./keeper set db-2 {key} yes) > /dev/null 2>&1 &' }}]\n\
              [workload.log]\nappend = './keeper append db-1 $VALUE'\nfollow = '{follow}'\nevery = '30ms'\n\
-             [run]\ntime = '5s'\nrecovery = '2s'\n"
+             [run]\ntime = '12s'\nrecovery = '2s'\n"
         )
     };
     let step = "{ at = '300ms', do = 'admin', name = 'p' }";
