@@ -13,11 +13,11 @@ use tracing_core::{Event, Field, Level, Metadata, callsite::Identifier, field::V
 /// A shorter word, such as `the`, does not make two messages alike.
 const TELLING_WORD_LETTERS_MIN: usize = 4;
 
-/// The places in the code below `info` whose first event was no fact. Libraries log a lot there, and a message is known
-/// only after it was formatted.
+/// The places in the code below `info` whose first event was unlike any fact. Libraries log a lot there, and a message
+/// is known only after it was formatted.
 #[derive(Debug, Default)]
 #[expect(clippy::disallowed_types, reason = "its items have no order, and nothing iterates over it")]
-pub struct RuledOut(std::collections::HashSet<Identifier, BuildHasherDefault<DefaultHasher>>);
+pub struct RuledOut(std::collections::HashMap<Identifier, bool, BuildHasherDefault<DefaultHasher>>);
 
 impl RuledOut {
     /// Whether the events of a place in the code can be facts.
@@ -25,13 +25,16 @@ impl RuledOut {
         let has_fields = |kind: &FactSpec| {
             !kind.fields.is_empty() && kind.fields.iter().all(|(name, _)| metadata.fields().field(name).is_some())
         };
-        *metadata.level() <= Level::INFO || kinds.iter().any(has_fields) || !self.0.contains(&metadata.callsite())
+        *metadata.level() <= Level::INFO
+            || kinds.iter().any(has_fields)
+            || self.0.get(&metadata.callsite()) != Some(&true)
     }
 
-    /// Notes that a place had an event that is no fact.
-    pub fn insert(&mut self, metadata: &Metadata<'_>) {
+    /// Notes an event. A place such as `debug!("became {role}")` has facts and other events.
+    pub fn note(&mut self, metadata: &Metadata<'_>, line: &Line, kinds: &[FactSpec]) {
         if *metadata.level() > Level::INFO {
-            self.0.insert(metadata.callsite());
+            let is_like = |kind: &FactSpec| kind.name == line.message || line.shares_word_with(kind);
+            self.0.entry(metadata.callsite()).or_insert_with(|| !kinds.iter().any(is_like));
         }
     }
 }
@@ -58,11 +61,15 @@ impl Line {
         let (message, name) = (self.message.to_lowercase(), kind.name.to_lowercase());
         let has_fields = !kind.fields.is_empty() && kind.fields.iter().all(|(name, _)| self.fields.contains_key(*name));
         let has_only_fields = has_fields && self.fields.len() == kind.fields.len();
-        let mut words = name.split([' ', '-', '_']).filter(|word| word.len() >= TELLING_WORD_LETTERS_MIN);
         message.trim_matches(|letter: char| !letter.is_alphanumeric()) == name
             || (has_only_fields && kind.fields.len() > 1)
-            || (has_fields && words.any(|word| message.contains(word)))
+            || (has_fields && self.shares_word_with(kind))
             || (name.contains(' ') && message.contains(&name))
+    }
+
+    fn shares_word_with(&self, kind: &FactSpec) -> bool {
+        let (message, name) = (self.message.to_lowercase(), kind.name.to_lowercase());
+        name.split([' ', '-', '_']).any(|word| word.len() >= TELLING_WORD_LETTERS_MIN && message.contains(word))
     }
 
     fn add(&mut self, field: &Field, value: Value) {

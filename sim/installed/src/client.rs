@@ -57,7 +57,7 @@ pub struct ClientConfig {
 impl ClientConfig {
     /// Returns how long a command may run that does not wait by design.
     fn patience(&self) -> Duration {
-        let requested = std::env::var(orders::PATIENCE_VARIABLE).ok().and_then(|nanos| nanos.parse().ok());
+        let requested = std::env::var(harness::open_calls::PATIENCE_VARIABLE).ok().and_then(|nanos| nanos.parse().ok());
         self.timeout.max(Duration::from_nanos(requested.unwrap_or(0)))
     }
 }

@@ -277,9 +277,10 @@ impl LogTail {
         Some(self.with_later_cause(reason))
     }
 
-    /// Whether the tail contains an error from `since_ns` or later.
-    pub fn has_error_since(&self, since_ns: u64) -> bool {
-        self.lines.iter().any(|line| line.at_ns >= since_ns && reports_error(&line.text))
+    /// Whether the tail contains an error from `since_ns` or later that is not about the network.
+    pub fn has_own_error_since(&self, since_ns: u64) -> bool {
+        let mut recent = self.lines.iter().filter(|line| line.at_ns >= since_ns);
+        recent.any(|line| reports_error(&line.text) && NetworkError::named_in(&line.text).is_none())
     }
 
     /// Whether the tail contains the first line of a Go or Rust panic, even without the rest of a [`CrashReport`].

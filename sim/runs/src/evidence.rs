@@ -130,6 +130,8 @@ pub enum Row {
     /// The run passed only if the system does not guarantee something that its file leaves open. The term's first name
     /// is the key that must say so.
     Unstated(Term),
+    /// The run checked what another run raises as [`Row::Unstated`], so that question needs no answer.
+    Settled(Term),
     /// The test declares this obligation, and the run could have met it. A search of the default size must meet it
     /// once it has this many such runs.
     Required(Term, u64),

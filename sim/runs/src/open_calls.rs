@@ -2,6 +2,9 @@
 
 use crate::plan::Nanos;
 
+/// Tells a client of a calm period how many nanoseconds it must wait for each reply.
+pub const PATIENCE_VARIABLE: &str = "REENACT_PATIENCE";
+
 /// Watches the calls that no fault has disturbed. `K` identifies a call.
 #[derive(Debug)]
 pub struct OpenCalls<K> {

@@ -9,10 +9,14 @@ use crate::{Bug, Cluster, Fact, ONCE, SECOND, ask, power_loss, server, with_keys
 
 #[test]
 fn a_panic_fails_under_the_hook_of_the_service() {
-    for (has_bug, status, text) in [(false, 0, "1 pass"), (true, 1, "its hook got `out of step`")] {
+    for (has_bug, prefix, status, text) in [
+        (false, "", 0, "1 pass"),
+        (true, "", 1, "its hook got `out of step`"),
+        (true, "a worker panicked at src/a.rs:3:5: ", 1, "its hook got `out of step`"),
+    ] {
         let node = move |me: Me| {
-            std::panic::set_hook(Box::new(|panic| {
-                tracing::error!("its hook got `{}`", panic.payload_as_str().unwrap_or_default());
+            std::panic::set_hook(Box::new(move |panic| {
+                tracing::error!("{prefix}its hook got `{}`", panic.payload_as_str().unwrap_or_default());
             }));
             let has_restarted = std::fs::exists("starts")?;
             thread::spawn(move || assert!(!(has_bug && has_restarted), "out of step"));
@@ -74,5 +78,12 @@ fn a_working_client_does_not_hide_one_that_gets_no_answer() {
             .recovers_within(2 * SECOND)
             .scenario("s", power_loss)
             .test_command(ONCE, status, text);
+    }
+}
+
+#[test]
+fn an_error_at_a_long_timeout_counts_as_a_failed_call() {
+    for (bug, status, text) in [(None, 0, "1 pass"), (Some(Bug::DropsLate), 3, "calls_may_fail")] {
+        with_keys(server(bug)).test_command("run faults --seed 1", status, text);
     }
 }

@@ -67,3 +67,9 @@ fn the_events_of_a_client_are_facts() {
     };
     cluster(|_| ()).clients("user", 1, user).test_command(ONCE, 1, "fresh/violated");
 }
+
+#[test]
+fn a_line_of_code_may_log_facts_and_other_messages() {
+    let report = |index| tracing::debug!("{}", if index == 1 { "read refused" } else { "read served" });
+    cluster(report).test_command(ONCE, 3, "field `index`");
+}

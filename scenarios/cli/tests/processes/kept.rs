@@ -1,10 +1,10 @@
 //! Tests that kept plans are never skipped, and never run on an outdated build.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path, process::Command, time::SystemTime};
 
 use cluster::test::{KeptPlans, Runner};
 
-use crate::{Bug, ONCE, SECOND, counts_up, server};
+use crate::{Bug, Cluster, ONCE, SECOND, counts_up, server};
 
 #[test]
 fn each_toml_file_runs_or_is_refused_or_listed() {
@@ -54,5 +54,27 @@ fn commands_refuse_a_test_that_is_older_than_its_sources() {
         let output = Command::new(env!("CARGO_BIN_EXE_reenact")).arg(command).arg(file).output().unwrap();
         let text = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && text.contains("run its test again"), "{command}: {text}");
+    }
+}
+
+#[test]
+fn a_test_refuses_a_program_that_is_older_than_its_sources() {
+    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("outdated-server");
+    let source = program.with_extension("rs");
+    let build = |edited: SystemTime| {
+        fs::copy("/bin/sh", &program)?;
+        fs::write(program.with_extension("d"), format!("{}: {}\n", program.display(), source.display()))?;
+        fs::File::create(&source)?.set_modified(edited)
+    };
+    let now = SystemTime::now();
+    let script = r#"echo '{"msg": "server started", "count": 1}'; exec sleep 9999"#;
+    for (edited, status, text) in [(now - 60 * SECOND, 0, "1 pass"), (now + 3600 * SECOND, 2, "build it again")] {
+        // The monitor runs this function too, on a machine where it cannot write.
+        let _ = build(edited);
+        Cluster::new()
+            .programs("server", 1..=1, &program, |command, _| command.args(["-c", script]))
+            .invariant("starts", || (), |(), event| event.fact.map(|_| Ok(())))
+            .scenario("s", |plan| _ = plan.wait(SECOND).power_loss("server-1", SECOND / 10))
+            .test_command(ONCE, status, text);
     }
 }

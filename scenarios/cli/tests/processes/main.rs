@@ -390,8 +390,7 @@ fn the_test_passes_variables_on_and_never_skips() {
     // Each command needs the variable, because no file has its value or its length.
     let plan = text.lines().find_map(|line| line.strip_prefix("Reproduce: ")?.split(' ').next_back()).unwrap();
     let directory = std::path::Path::new(plan).ancestors().nth(2).unwrap();
-    let found =
-        Command::new("grep").args(["-rlE", "--exclude=*.state", "it's .o|HAS_BUG.*-bytes"]).arg(directory).output();
+    let found = Command::new("grep").args(["-rlE", "it's .o|HAS_BUG.*-bytes"]).arg(directory).output();
     assert_eq!(String::from_utf8_lossy(&found.unwrap().stdout), "");
     let replay = |value: Option<&str>| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_reenact"));

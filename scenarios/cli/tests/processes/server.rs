@@ -28,6 +28,8 @@ pub enum Bug {
     /// This is no bug: each request takes three seconds.
     Slow,
     LateAndWrongOnce,
+    /// Each 20th request gets no reply, and its connection closes after five seconds.
+    DropsLate,
 }
 
 pub fn serve(me: &Me, bug: Option<Bug>) -> io::Result<()> {
@@ -54,6 +56,7 @@ pub fn serve(me: &Me, bug: Option<Bug>) -> io::Result<()> {
 fn answer(mut stream: TcpStream, bug: Option<Bug>, has_restarted: bool) -> io::Result<()> {
     static FILES: Mutex<()> = Mutex::new(());
     static WAS_LATE: AtomicBool = AtomicBool::new(false);
+    static REQUESTS: AtomicU64 = AtomicU64::new(0);
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let request = io::read_to_string((&stream).take(u32::from_be_bytes(length).into()))?;
@@ -62,6 +65,10 @@ fn answer(mut stream: TcpStream, bug: Option<Bug>, has_restarted: bool) -> io::R
     }
     if bug == Some(Bug::Slow) {
         thread::sleep(3 * SECOND);
+    }
+    if bug == Some(Bug::DropsLate) && REQUESTS.fetch_add(1, Relaxed) % 20 == 19 {
+        thread::sleep(5 * SECOND);
+        return Ok(());
     }
     let reply = match (request.split_once('='), bug.filter(|_| has_restarted)) {
         (_, Some(Bug::SilentAfterRestart)) | (Some(("3", _)), Some(Bug::RefusesKeyAfterRestart)) => return Ok(()),

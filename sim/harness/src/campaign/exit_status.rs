@@ -9,7 +9,7 @@ use super::coverage::{
 };
 use crate::{
     any::AnySystem,
-    evidence::{Evidence, Row},
+    evidence::{Evidence, Row, Term},
     exit, known,
     obligations::{self, Obligation},
     properties::Property,
@@ -243,12 +243,19 @@ impl<'a> Assessor<'a> {
 pub(crate) fn unstated_guarantees(system: &AnySystem, evidence: &Evidence) -> Vec<InconclusiveReason> {
     let mut reasons = Vec::new();
     for (row, runs) in evidence.rows() {
-        if let Row::Unstated(term) = row {
+        if let Row::Unstated(term) = row
+            && !is_settled(evidence, term)
+        {
             let question = format!("in {}, {}", counted(runs, "run"), system.describe_term(term));
             reasons.push(InconclusiveReason::Unstated { key: term.name(0).to_owned(), question });
         }
     }
     reasons
+}
+
+/// Whether some run has checked what a question is about.
+pub(crate) fn is_settled(evidence: &Evidence, question: &Term) -> bool {
+    evidence.count(&Row::Settled(question.clone())) > 0
 }
 
 impl Assessment {

@@ -225,9 +225,13 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let limits = Limits { seeds: args.seeds, time: args.minutes, until: &args.until, shrink_budget };
     let setup_failed = campaign.run(&limits)?;
     let mut latest = args.seeds;
-    while let Some(seeds) = campaign.further_seeds(latest) {
+    let (began, overtime) = (Instant::now(), args.minutes.map(|time| time * obligations::EXTRA_BUDGETS as u32));
+    while let Some(seeds) = campaign.further_seeds(latest)
+        && overtime.is_none_or(|time| began.elapsed() < time)
+    {
         latest = Some(seeds);
-        campaign.run(&Limits { seeds: latest, time: None, ..limits })?;
+        let time = overtime.map(|time| time.saturating_sub(began.elapsed()));
+        campaign.run(&Limits { seeds: latest, time, ..limits })?;
     }
     if let Some(budget) = shrink_budget {
         shrinking::shrink_pending(&campaign, budget, usize::MAX).map_err(into_usage_error)?;

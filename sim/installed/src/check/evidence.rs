@@ -55,6 +55,7 @@ pub struct ObligationTracker {
     accepts_any_order: bool,
     /// The questions that the run has raised about guarantees that the file leaves open.
     questions: BTreeSet<Term>,
+    settled_questions: BTreeSet<Term>,
     /// The name of the `[workload.KIND]` table that this run uses, once it has started.
     workload: String,
     /// The workload calls in progress, by operation number. Each is stored as the obligation to exercise its function
@@ -90,6 +91,7 @@ impl ObligationTracker {
             node_kinds: system.nodes.iter().map(|node| node.kind.clone()).collect(),
             accepts_any_order: system.client.accepts_any_order(),
             questions: BTreeSet::new(),
+            settled_questions: BTreeSet::new(),
             workload: String::new(),
             pending_calls: BTreeMap::new(),
             pending_release_changes: BTreeMap::new(),
@@ -139,9 +141,15 @@ impl ObligationTracker {
         self.questions.insert(question);
     }
 
-    /// Returns a row for each question that the run has raised.
+    /// Records that the run has checked what another run may ask about.
+    pub fn settle(&mut self, question: Term) {
+        self.settled_questions.insert(question);
+    }
+
+    /// Returns a row for each question that the run has raised or settled.
     pub fn question_rows(&self) -> impl Iterator<Item = (Row, u64)> {
-        self.questions.iter().map(|question| (Row::Unstated(question.clone()), 1))
+        let settled = self.settled_questions.difference(&self.questions).cloned().map(Row::Settled);
+        self.questions.iter().cloned().map(Row::Unstated).chain(settled).map(|row| (row, 1))
     }
 
     /// Retracts the finding that this run exercised `obligation`, and records `why` no run can. For example, an upgrade

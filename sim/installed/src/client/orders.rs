@@ -20,9 +20,6 @@ pub const ORDERS_VARIABLE: &str = "REENACT_ORDERS";
 /// key-value workload.
 pub const WORKLOAD_VARIABLE: &str = "REENACT_WORKLOAD";
 
-/// The environment variable with the nanoseconds that the built-in client waits for a command, if not `timeout`.
-pub const PATIENCE_VARIABLE: &str = "REENACT_PATIENCE";
-
 /// A batch of requests that the run sends to a client, which executes them in sequence.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Order {

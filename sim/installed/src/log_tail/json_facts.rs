@@ -19,11 +19,17 @@ const TRACING_KEYS: [&str; 9] =
 /// The keys that logrus puts beside its `DataKey`, which can have any name.
 const LOGRUS_KEYS: [&str; 5] = ["level", "time", "func", "file", "logrus_error"];
 
+/// The keys under which loggers put a line's level or time.
+const HEADER_KEYS: [&str; 12] =
+    ["level", "lvl", "severity", "@level", "@l", "L", "time", "timestamp", "ts", "@timestamp", "@t", "T"];
+
 /// A fact at the end of a line.
 #[derive(Debug, PartialEq)]
 pub struct JsonFact<'a> {
     /// The text before it, which a program printed without a line break.
     pub unfinished: &'a str,
+    /// Whether that text may also be a message that quotes the object, which has neither a level nor a time.
+    pub may_be_quoted: bool,
     pub name: &'a str,
     pub fields: Map<String, Value>,
 }
@@ -36,6 +42,8 @@ impl<'a> JsonFact<'a> {
         }
         let (start, mut outer) =
             line.match_indices('{').find_map(|(start, _)| Some((start, parse_entries(&line[start..])?)))?;
+        let has_header = outer.iter().any(|(key, _)| HEADER_KEYS.contains(&key.as_str()));
+        let may_be_quoted = !has_header && !line[..start].trim().is_empty();
         let mut nested = Vec::new();
         for (_, object) in outer.extract_if(.., |(key, value)| key == NESTED_KEY && value.is_object()) {
             nested.extend(object.as_object().cloned().into_iter().flatten());
@@ -51,7 +59,8 @@ impl<'a> JsonFact<'a> {
             }
         };
         let data = logrus_data(&outer).cloned().unwrap_or_default();
-        Some(Self { unfinished: &line[..start], name, fields: outer.into_iter().chain(data).chain(nested).collect() })
+        let fields = outer.into_iter().chain(data).chain(nested).collect();
+        Some(Self { unfinished: &line[..start], may_be_quoted, name, fields })
     }
 }
 

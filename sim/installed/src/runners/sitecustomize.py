@@ -71,13 +71,15 @@ class Pytest:
             # xdist makes up the report of a worker that has crashed, and knows no phase for it.
             events.write("crashed" if report.when == "???" else "failed", report.nodeid, str(report.longrepr))
         elif hasattr(report, "wasxfail"):
-            events.write("tolerated", report.nodeid)
+            # A subtest has a context, and its case may still pass.
+            if not hasattr(report, "context"):
+                events.write("tolerated", report.nodeid)
         elif report.skipped or report.when == "call":
             events.write(report.outcome, report.nodeid)
 
     def pytest_runtest_makereport(self, item: Any, call: Any) -> None:
         """A plugin that retries a case may never log the attempt that has failed."""
-        if call.excinfo is not None and not call.excinfo.typename.startswith("Skip"):
+        if call.excinfo is not None and not call.excinfo.typename.startswith(("Skip", "XFailed")):
             events.write("tolerated", item.nodeid)
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:

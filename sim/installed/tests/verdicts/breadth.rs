@@ -20,6 +20,11 @@ const CLUSTER: &str = "[node.db]\ncommand = 'exec /here/keeper serve log'\n\
 
 const UNPAUSABLE_CLIENT: &str = "[client]\ncommand = './keeper work'\ndump = './keeper dump db'\n[run]\ntime = '8s'\n";
 
+fn without_calm_period(plan: &str) -> String {
+    let Some((before, after)) = plan.split_once("calm-calls = ") else { return plan.to_owned() };
+    format!("{before}calm-calls = 0{}", after.trim_start_matches(|digit: char| digit.is_ascii_digit()))
+}
+
 fn plan(folder: &Folder, seed: u64) -> String {
     expect(folder.line(&format!("plan system.toml --seed {seed}")), 0, &[]).text
 }
@@ -39,10 +44,20 @@ fn crash_points(found: &Outcome) -> Vec<&Value> {
 fn the_first_plans_are_cheap() {
     let folder = Folder::new(&format!("{CLUSTER}{}", CLIENT.replace("10s", "8s")));
     // Each text shows that the seed still has its family. The limits are about one and a half times today's costs.
-    // Half of the first seed's cost is its calm period.
-    for (seed, text, events_max) in [(1, "\"time\"", 80_000), (3, "file-renamed", 75_000)] {
+    for (seed, text, events_max) in [(1, "\"time\"", 40_000), (3, "file-renamed", 75_000)] {
         assert_cheap(&folder, seed, text, events_max);
     }
+}
+
+#[test]
+fn a_calm_period_costs_no_more_than_a_cheap_plan() {
+    let folder = Folder::new(&format!("{CLUSTER}{}", CLIENT.replace("10s", "8s")));
+    let calm = plan(&folder, 1);
+    let [with, without] = [calm.clone(), without_calm_period(&calm)].map(|plan| {
+        folder.write("target/plan.toml", &plan);
+        expect(folder.line("replay target/plan.toml"), 0, &[]).run()["events"].as_u64().unwrap()
+    });
+    assert!((without + 1..=without + 45_000).contains(&with), "{with} events, and {without} without it");
 }
 
 #[test]
@@ -61,8 +76,7 @@ fn no_other_family_has_expensive_plans() {
         "[node.db]\ncommand = 'exec /here/keeper serve log'\n{caches}{}",
         CLIENT.replace("10s", "8s").replace("[client]", "[client]\nroutes = true")
     ));
-    // Seed 45 ends with a calm period.
-    for (seed, text, events_max) in [(5, "failed-call", 90_000), (45, "\"damage\"", 90_000), (180, "\"fill\"", 210_000)]
+    for (seed, text, events_max) in [(5, "failed-call", 90_000), (45, "\"damage\"", 45_000), (180, "\"fill\"", 210_000)]
     {
         assert_cheap(&folder, seed, text, events_max);
     }
@@ -168,7 +182,10 @@ fn a_tour_has_a_limit_and_can_be_turned_off() {
     let system = format!("[node.db]\ncommand = 'exec /here/keeper serve log'\n{}{CLIENT}", idle_tables(30));
     assert_eq!(tables_in(&plan(&Folder::new(&system), 8)).len(), 24);
     let folder = Folder::new(&format!("{system}without = ['rounds', 'crash-points', 'holds']\n"));
-    assert!((1..=9).all(|seed| tables_in(&plan(&folder, seed)).len() < 8));
+    // The one long plan is no tour: it owes the declared commands a run each.
+    let long: Vec<_> =
+        (1..=12).map(|seed| (seed, tables_in(&plan(&folder, seed)).len())).filter(|it| it.1 >= 8).collect();
+    assert_eq!(long, [(10, 30)]);
 }
 
 #[test]
@@ -190,7 +207,8 @@ fn a_rising_number_is_queried_during_an_admin_command_that_writes_like_a_client(
 fn assert_cheap(folder: &Folder, seed: u64, text: &str, events_max: u64) {
     let plan = plan(folder, seed);
     assert!(plan.contains(text), "{plan}");
-    folder.write("target/plan.toml", &plan);
+    // A calm period has a limit of its own.
+    folder.write("target/plan.toml", &without_calm_period(&plan));
     let found = expect(folder.line("replay target/plan.toml"), 0, &[]);
     let [events, time_ns] = ["events", "time_ns"].map(|field| found.run()[field].as_u64().unwrap());
     assert!(events <= events_max, "seed {seed} has {events} events");

@@ -228,3 +228,15 @@ fn an_error_during_a_stop_fails_the_run_unless_it_is_about_the_network() {
         crate::outcome::expect(outcome, status, &[]);
     }
 }
+
+#[test]
+fn a_later_line_does_not_hide_an_error_in_a_shutdown() {
+    let refused = "echo failed to notify a peer: connection refused";
+    for (handler, status) in [(refused.to_owned(), 0), (format!("echo error: no checkpoint; {refused}"), 1)] {
+        let folder = Folder::new("");
+        folder.write("server.sh", &format!("trap '{handler}; exit 1' TERM; sleep 1d & wait"));
+        let system = "[node.db]\ncommand = 'exec sh /here/server.sh'\nready = 'true'\n[run]\ntime = '2s'";
+        let sign = if status == 0 { Passed(1) } else { Cause("while it stops") };
+        folder.expect(system, "{ at = '1s', do = 'restart', node = 'db' }", status, sign);
+    }
+}

@@ -3,7 +3,7 @@
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{Fact, Idle, Not},
+        Sign::{Fact, Idle, NoVerdict, Not},
         expect,
     },
 };
@@ -19,8 +19,8 @@ const LINES: [&str; 11] = [
     r#"{"level":30,"msg":"audited","fields":["a"],"total":99}"#,
     r#"{"total": 99, "event": "audited", "level": "info"}"#,
     r#"{"@level":"info","@message":"audited","total":99}"#,
-    r#"loading {1 of 2}... {"msg":"audited","total":99}"#,
-    r#"{"msg":"cut o{"msg":"audited","total":99}"#,
+    r#"loading {1 of 2}... {"time":1,"msg":"audited","total":99}"#,
+    r#"{"msg":"cut o{"level":"info","msg":"audited","total":99}"#,
 ];
 
 const OTHER_LINES: [&str; 3] = [
@@ -38,4 +38,12 @@ fn the_json_lines_of_common_loggers_are_facts() {
     let on = format!("{{ fact = 'event', name = 'audited', details = '* total=99;*', nth = {} }}", LINES.len());
     let steps = format!("{{ on = {on}, within = '5s', do = 'clock', node = 'db', by = '1s' }}");
     expect(folder.replay(system, &steps), 0, &[Fact("event", LINES.len() as u64), Not(&Idle(1))]);
+}
+
+#[test]
+fn a_line_that_may_only_quote_a_fact_has_no_verdict() {
+    let folder = Folder::new("");
+    folder.write("line", "received {\"msg\":\"audited\",\"total\":99}\n");
+    let system = "[node.db]\ncommand = 'cat /here/line; exec sleep 1d'\nready = 'true'\n[run]\nfacts = ['audited']";
+    folder.expect(system, "", 3, NoVerdict("fact"));
 }

@@ -7,7 +7,7 @@ use crate::{
     compilers::built,
     folder::Folder,
     outcome::{
-        Sign::{Fingerprint, Gap, Not, Passed},
+        Sign::{Fingerprint, Gap, NoVerdict, Not, Passed},
         expect,
     },
 };
@@ -118,6 +118,18 @@ fn the_summary_names_a_refused_call() {
     let folder = built(("server.c", source), "cc", &[]);
     folder.expect(&succeeding("/here/server ring"), "", 0, Gap(&["refused", "io_uring_setup"]));
     folder.expect(&succeeding("/here/server"), "", 0, Not(&Gap(&["refused"])));
+}
+
+#[test]
+fn a_server_that_needs_a_refused_call_later_has_no_verdict() {
+    let source = r#"long syscall(long, ...); void perror(const char *); int chdir(const char *);
+        int main(int count, char **all) { syscall(425, 1, all); if (count > 1) chdir("none"); perror("error"); return 1; }"#;
+    let folder = built(("server.c", source), "cc", &[]);
+    for (argument, status, sign) in [("", 3, NoVerdict("refused-call")), ("other", 1, Fingerprint("programs-go-on/"))] {
+        let system =
+            format!("[node.db]\ncommand = 'sleep 4; exec /here/server {argument}'\nready = 'true'\n[run]\ntime = '5s'");
+        folder.expect(&system, "{ at = '4.5s', do = 'clock', node = 'db', by = '1s' }", status, sign);
+    }
 }
 
 #[test]

@@ -103,3 +103,18 @@ fn a_client_that_has_given_up_starts_again() {
         Folder::new("").expect(&system, KILL, status, sign);
     }
 }
+
+#[test]
+fn a_working_program_does_not_hide_another_one_on_its_machine() {
+    let gives_up = "while ./keeper set db a b; do sleep 0.01; done";
+    let goes_on = "while sleep 0.1; do ./keeper get other a; done; exit 1";
+    for (switch, status, sign) in
+        [("", 0, Passed(1)), ("mute", 1, Fingerprint("comes-back/silent/a fresh client gets no answer"))]
+    {
+        let system = format!(
+            "[node.db]\ncommand = '/here/keeper serve log --{switch}'\n[node.other]\ncommand = '/here/keeper serve log'\n\
+             [client]\nprograms = ['{gives_up}', '{goes_on}']\n[run]\ntime = '2s'\nrecovery = '5s'"
+        );
+        Folder::new("").expect(&system, KILL, status, sign);
+    }
+}

@@ -3,7 +3,7 @@
 use crate::{
     folder::{Folder, SERVER},
     outcome::Sign::{
-        self, All, Asks, Cause, Checked, Fingerprint, Gap, Machine, NoVerdict, Quotes, Says, Signal, Subject,
+        self, All, Asks, Cause, Checked, Doubt, Fingerprint, Gap, Machine, NoVerdict, Quotes, Says, Signal, Subject,
     },
     wording,
 };
@@ -257,5 +257,19 @@ fn a_replica_that_is_never_read_proves_nothing() {
              [client]\nlinearizable = false\n{of_client}\n[run]\ntime = '1s'"
         );
         Folder::new("").expect(&system, CLOCK, status, sign);
+    }
+}
+
+#[test]
+fn one_of_several_workloads_is_enough_to_read_a_replica() {
+    for (host, is_asked) in [("db", true), ("$NODE", false)] {
+        let folder = Folder::new(&format!(
+            "[node.db]\ncommand = '/here/keeper member'\n[node.other]\ncommand = '/here/keeper member'\n\
+             [workload.set]\nadd = './keeper add db $VALUE'\nread = './keeper elements db'\n\
+             [workload.counter]\nlinearizable = false\nadd = './keeper increase {host} $VALUE'\nread = './keeper sum {host}'\n\
+             [run]\ntime = '1s'\nfaults = []"
+        ));
+        let found = folder.line("run system.toml --seeds 1..4");
+        assert_eq!([Doubt("unstated"), Asks("node.other.stores")].map(|it| found.has(it)), [is_asked; 2], "{found}");
     }
 }

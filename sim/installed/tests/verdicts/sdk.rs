@@ -5,10 +5,10 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::{
-    folder::Folder,
+    folder::{Folder, SERVER},
     image,
     outcome::{
-        Sign::{Fingerprint, Quotes, Subject},
+        Sign::{Fingerprint, Passed, Quotes, Subject},
         expect,
     },
 };
@@ -99,5 +99,19 @@ fn a_shell_with_an_open_input_stays_up_for_its_template() {
         let service = format!("{{image: target/db.tar, entrypoint: {program}, {key}: true}}");
         let text = format!("services:\n  db: {service}\nx-reenact: {{run: {{time: 3s, recovery: 2s}}}}");
         expect(folder.compose(&text, ""), 1, &[Subject("t/singleton_driver_a"), Quotes("exit status: 4")]);
+    }
+}
+
+#[test]
+fn a_program_that_is_started_again_may_expect_an_empty_system() {
+    let folder = Folder::new("");
+    let fails = format!("echo '{}' >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl", message("{}"));
+    let system = format!("{SERVER}[client]\nprograms = ['sh ./client.sh']\n[run]\ntime = '2s'");
+    for (expected, status, sign) in [("", 0, Passed(1)), ("other", 1, Fingerprint("assertions/false/sum"))] {
+        folder.write(
+            "client.sh",
+            &format!("[ \"$(./keeper get db a)\" = '{expected}' ] || {fails}\n./keeper set db a b"),
+        );
+        folder.expect(&system, "{ at = '1s', do = 'kill', node = 'db', down = '100ms' }", status, sign);
     }
 }

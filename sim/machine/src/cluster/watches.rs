@@ -3,7 +3,7 @@
 //! No other thread runs between a watched system call and the harness's turn. The caller can therefore inject a fault
 //! at exactly that point, or *hold* the thread: suspend it there while the other threads keep running.
 
-use super::{CallAttempt, Cluster, HostId, file_names::FileNames, first_hosts_mask};
+use super::{CallAttempt, Cluster, HostId, ProgramId, file_names::FileNames, first_hosts_mask};
 use crate::{
     kernel::{pace::MESSAGE, record::Kind},
     record::Operation,
@@ -156,6 +156,13 @@ impl Cluster {
         let pace = &mut self.memory.kernel().pace;
         pace.hold(until_ns);
         pace.reporter != 0
+    }
+
+    /// Returns the program of the thread that just made a watched call.
+    pub fn watched_program(&mut self) -> Option<ProgramId> {
+        let kernel = self.memory.kernel();
+        let process = kernel.schedule.threads.iter().find(|thread| thread.tid == kernel.pace.reporter)?.process;
+        self.owning_program(process)
     }
 
     /// Resumes all of a machine's threads and goroutines that [`Cluster::hold`] suspended.

@@ -210,6 +210,8 @@ impl<F: Facts> Hooks<Declared<F>> for Running<F> {
         let Action::Admin { operation, node, argument } = action else { unreachable!("all other steps are general") };
         let result = self.operator.call(operation.as_str(), node.as_str(), *argument);
         let (run, position) = (self.runner.run.clone(), steps.acting());
+        // An operation such as a transfer of leadership may drop pending requests.
+        self.workload.disturb(run.sim.true_ns());
         steps.spawn_before_followers(async move {
             match result.await {
                 Ok(()) => run.recorder.command_ended(position, run.sim.true_ns()),

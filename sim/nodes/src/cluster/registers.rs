@@ -119,6 +119,7 @@ struct SlowCall {
     number: u64,
     began_ns: u64,
     task: Task,
+    has_failed: Arc<AtomicBool>,
 }
 
 /// The parts of a client that its slow calls need.
@@ -228,12 +229,12 @@ impl<F: Facts> Client<F> {
             }
         }
         self.doublings += 1;
-        self.leave_running(number, began_ns, call);
+        self.leave_running(number, began_ns, async move { call.await.1.is_ok() });
         Err(format!("no answer within {}s", env.now().since(began).as_secs()))
     }
 
     /// Moves a call into a task. If there are too many, it may cancel the oldest.
-    fn leave_running<T>(&mut self, number: u64, began_ns: u64, call: impl Future<Output = T> + Send + 'static) {
+    fn leave_running(&mut self, number: u64, began_ns: u64, succeeds: impl Future<Output = bool> + Send + 'static) {
         let (runner, workload) = (&self.context.runner, self.context.workload.clone());
         self.slow_calls.retain(|call| !call.task.is_finished());
         let (count, now_ns) = (self.slow_calls.len(), runner.run.sim.true_ns());
@@ -248,12 +249,14 @@ impl<F: Facts> Client<F> {
             self.context.note_missing_reply();
         }
         workload.open_calls.fetch_add(1, Relaxed);
+        let has_failed = Arc::new(AtomicBool::new(false));
+        let result = has_failed.clone();
         let task = self.context.handle.spawn(async move {
-            call.await;
+            result.store(!succeeds.await, Relaxed);
             workload.open_calls.fetch_sub(1, Relaxed);
             workload.late_returns.fetch_add(1, Relaxed);
         });
-        self.slow_calls.push_back(SlowCall { number, began_ns, task });
+        self.slow_calls.push_back(SlowCall { number, began_ns, task, has_failed });
     }
 }
 

@@ -22,11 +22,11 @@ pub(super) fn watch<F: Facts>(run: &Run<Declared<F>>, handle: &Handle, env: &Env
                 return;
             }
             let line = Line::of(event);
+            ruled_out.borrow_mut().note(event.metadata(), &line, &kinds);
             if let Some(kind) = kinds.iter().find(|kind| kind.name == line.message) {
                 env.emit(traced::to_fact::<F>(kind, line.fields).unwrap_or_else(|mistake| panic!("{mistake}")));
                 return;
             }
-            ruled_out.borrow_mut().insert(event.metadata());
             for kind in kinds.iter().filter(|kind| line.resembles(kind)) {
                 recorder.note(Subject::Fact.required(kind.name));
             }

@@ -79,7 +79,11 @@ fn on_machine<S: System>(
                 return Err(format!("`{site}` is in synchronous code and cannot wait; use `return`"));
             }
             machine.set_failpoint(site.as_str(), action.as_str()).map_err(|error| error.to_string())?;
-            if action.as_str() != "off" {
+            let failpoint = (process.id(), site.to_string());
+            if action.as_str() == "off" {
+                runner.active_failpoints.lock().remove(&failpoint);
+            } else {
+                runner.active_failpoints.lock().insert(failpoint);
                 runner.failpoint_steps.lock().push((position, site.to_string()));
             }
         }

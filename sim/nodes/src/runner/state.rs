@@ -59,6 +59,8 @@ pub struct Runner<S: System> {
     pub(super) open_expectations: Mutex<BTreeSet<usize>>,
     /// The position and the site of each step that has switched a failpoint on.
     pub(super) failpoint_steps: Mutex<Vec<(usize, String)>>,
+    /// The process and the site of each failpoint that is on.
+    pub(super) active_failpoints: Mutex<BTreeSet<(ProcessId, String)>>,
     /// The steps of the plan, if [`phases`](super::phases()) runs them.
     pub(super) steps: OnceLock<Weak<Steps<S>>>,
     /// The processes that should run, unless they are lost.
@@ -99,6 +101,7 @@ impl<S: System> Runner<S> {
             lingering_ns: AtomicU64::new(0),
             open_expectations: Mutex::default(),
             failpoint_steps: Mutex::default(),
+            active_failpoints: Mutex::default(),
             steps: OnceLock::new(),
             nodes,
         })
@@ -128,7 +131,7 @@ impl<S: System> Runner<S> {
     pub(crate) fn has_active_faults(&self) -> bool {
         let is_out = |machine: &Arc<Machine>| !machine.is_lost() && !self.is_up(machine.process.name());
         self.steps.get().and_then(Weak::upgrade).is_some_and(|steps| steps.has_active_faults())
-            || !self.failpoint_steps.lock().is_empty()
+            || !self.active_failpoints.lock().is_empty()
             || self.is_upgrading.load(Relaxed)
             || self.nodes.iter().any(is_out)
     }
@@ -245,6 +248,7 @@ impl<S: System> Runner<S> {
                 self.run.recorder.step_did_nothing(position, format!("`{site}` never fired"));
             }
         }
+        self.active_failpoints.lock().clear();
         steps.finish();
         self.heal();
         let operator = self.machines.get(OPERATOR).map_or(ProcessId::from_index(0), |machine| machine.process.id());

@@ -96,11 +96,11 @@ impl Reporter {
         if !self.is_source_of_facts(event.metadata()) {
             return Some(line);
         }
+        let _ = RULED_OUT.try_with(|places| places.borrow_mut().note(event.metadata(), &line, &self.traced_kinds));
         if self.traced_kinds.iter().any(|kind| kind.name == line.message) {
             self.report(&line.message, line.fields);
             return None;
         }
-        let _ = RULED_OUT.try_with(|places| places.borrow_mut().insert(event.metadata()));
         for (position, _) in self.traced_kinds.iter().enumerate().filter(|(_, kind)| line.resembles(kind)) {
             self.suspect(position, &format!("a node logs `{}` instead", line.message));
         }

@@ -17,6 +17,7 @@ use cluster::{
     registers::{Connect, DOUBLINGS_MAX, Registers, SLOW_AFTER, SLOW_FACTOR, cancels_oldest},
 };
 use env::{Env, event::Facts};
+use runs::open_calls::PATIENCE_VARIABLE;
 use serde_json::{Value, json};
 use tokio::{
     task::JoinHandle,
@@ -44,6 +45,8 @@ struct Client<F: 'static> {
     process: u64,
     slow_calls: VecDeque<SlowCall>,
     recovery: Duration,
+    /// In a calm period, no call is slow before this time, so that an error at the client's own timeout counts.
+    patience: Duration,
     doublings: u32,
     fastest_success: Option<Duration>,
 }
@@ -71,9 +74,22 @@ pub fn serve<F: Facts>(cluster: &'static Definition<F>, output: File) -> Outcome
         let (env, output) = (process::new_env(cluster, Path::new(process::DISK))?, Arc::new(output));
         let (connection, slow_calls, fastest_success) = Default::default();
         let recovery = system_file::patience(cluster).duration();
-        Client { connect, env, output, connection, process: 0, slow_calls, recovery, doublings: 0, fastest_success }
-            .work()
-            .await
+        let patience =
+            std::env::var(PATIENCE_VARIABLE).map_or(Ok(0), |nanos| nanos.parse()).map(Duration::from_nanos)?;
+        Client {
+            connect,
+            env,
+            output,
+            connection,
+            process: 0,
+            slow_calls,
+            recovery,
+            patience,
+            doublings: 0,
+            fastest_success,
+        }
+        .work()
+        .await
     });
     std::mem::forget(runtime);
     result
@@ -123,8 +139,9 @@ impl<F: Facts> Client<F> {
     async fn perform(&mut self, operation: Operation) -> bool {
         let connection = self.connection.take().unwrap_or_else(|| (self.connect)(self.env.clone(), names("NODES")));
         let slow_after = self.fastest_success.map_or(SLOW_AFTER, |time| SLOW_AFTER.max(time * SLOW_FACTOR));
+        let wait = self.patience.max(slow_after * 2_u32.saturating_pow(self.doublings));
         let (began, mut call) = (Instant::now(), tokio::spawn(operation.perform(connection, self.output.clone())));
-        if let Ok(ended) = timeout(slow_after * 2_u32.saturating_pow(self.doublings), &mut call).await {
+        if let Ok(ended) = timeout(wait, &mut call).await {
             let (connection, has_succeeded) = ended.expect("a panic ends the process");
             (self.connection, self.doublings) = (Some(connection), 0);
             self.fastest_success = self.fastest_success.into_iter().chain(has_succeeded.then(|| began.elapsed())).min();

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{
     any::AnyPlan,
+    campaign::exit_status::is_settled,
     evidence::{Ending, Evidence, Row},
     known,
     outcome::Outcome,
@@ -82,7 +83,9 @@ pub(crate) fn evidence(evidence: &Evidence) -> Value {
             Row::Gap(term) => add("gaps", json!({ "term": term, "count": count })),
             Row::Excuse(term) => add("excuses", json!({ "term": term, "count": count })),
             Row::Notice(term) => add("notices", json!({ "term": term, "count": count })),
-            Row::Unstated(term) => add("unstated", json!({ "term": term, "key": term.name(0), "count": count })),
+            Row::Unstated(term) if !is_settled(evidence, term) => {
+                add("unstated", json!({ "term": term, "key": term.name(0), "count": count }));
+            }
             Row::Checked(check) => {
                 checked.insert(check, count);
             }

@@ -67,6 +67,7 @@ pub struct Assertions {
     is_set_up: bool,
     /// The total size of the SDK messages so far. It counts against the `log-space` limit.
     received_bytes: usize,
+    ignores_clients: bool,
 }
 
 /// Creates the files that the Antithesis SDKs use: the output file, the executable that suspends faults, and the native
@@ -153,6 +154,11 @@ impl Assertions {
         Ok(())
     }
 
+    /// Ignores the further assertions of clients. One that is started again may expect an empty system.
+    pub fn ignore_clients(&mut self) {
+        self.ignores_clients = true;
+    }
+
     /// Declares an assertion and, if the program evaluated it, counts the result and records it as an event for the
     /// checkers. `line` is the raw message, for errors.
     fn handle_assertion(
@@ -172,6 +178,9 @@ impl Assertions {
                 "programs have more than {PROPERTIES_MAX} assertions; keep changing values out of their messages"
             );
             return fail("messages", problem);
+        }
+        if self.ignores_clients && !run.machines.nodes().contains(&host) {
+            return Ok(());
         }
         let property = self.property(kind, &message, assertion.must_hit);
         let Some(holds) = holds else { return Ok(()) };

@@ -13,7 +13,11 @@ use std::{
     process::ExitStatus,
 };
 
-use harness::{event::Text, open_calls::OpenCalls, plan::Nanos};
+use harness::{
+    event::Text,
+    open_calls::{OpenCalls, PATIENCE_VARIABLE},
+    plan::Nanos,
+};
 use machine::{
     Program,
     cluster::{HostId, ProgramId},
@@ -240,7 +244,7 @@ impl Clients {
             program.environment.push((orders::WORKLOAD_VARIABLE.to_owned(), name.to_owned()));
         }
         if let Some(patience) = self.patience {
-            program.environment.push((orders::PATIENCE_VARIABLE.to_owned(), patience.0.to_string()));
+            program.environment.push((PATIENCE_VARIABLE.to_owned(), patience.0.to_string()));
         }
         let program = programs.spawn(run, host, Owner::Client(id), &program)?;
 

@@ -114,7 +114,15 @@ impl Logs {
         }
 
         let alarm = run.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
-        if let Some(JsonFact { unfinished, name, fields }) = JsonFact::find(line, &run.system.facts) {
+        if let Some(JsonFact { unfinished, may_be_quoted, name, fields }) = JsonFact::find(line, &run.system.facts) {
+            if may_be_quoted {
+                let (machine, line) = (run.machine_name(host), display_line(line));
+                let remedy = "give a fact a `level` or a line of its own, and end a quotation with other text";
+                return fail(
+                    "fact",
+                    format!("`{machine}` logs `{line}`, which may only quote the fact `{name}`; {remedy}"),
+                );
+            }
             if !unfinished.is_empty() {
                 self.record_line(run, host, unfinished, at_ns)?;
                 return self.record_line(run, host, &line[unfinished.len()..], at_ns);
@@ -297,9 +305,9 @@ impl Logs {
         self.tails.get(&node).and_then(LogTail::last_line_ns).is_some_and(|at_ns| at_ns >= since_ns)
     }
 
-    /// Whether the node's latest log lines include an error from `since_ns` or later.
-    pub fn has_logged_error_since(&self, node: usize, since_ns: u64) -> bool {
-        self.tails.get(&node).is_some_and(|tail| tail.has_error_since(since_ns))
+    /// Whether the node's latest log lines include an error from `since_ns` or later that is not about the network.
+    pub fn has_logged_own_error_since(&self, node: usize, since_ns: u64) -> bool {
+        self.tails.get(&node).is_some_and(|tail| tail.has_own_error_since(since_ns))
     }
 
     /// Whether the node's latest log lines contain the message of a Go or Rust panic.

@@ -24,9 +24,15 @@ impl ReplicaReads {
         if run.system.client.routes || run.system.data_nodes().len() < 2 {
             return;
         }
-        for (&node, _) in self.0.iter().filter(|(_, was_contacted)| !**was_contacted) {
+        for (&node, &was_contacted) in &self.0 {
             let kind = run.machine_kind(node);
-            run.obligations.ask(Question::UnreadReplica.with(&[&format!("node.{kind}.stores"), &kind]));
+            let question = Question::UnreadReplica.with(&[&format!("node.{kind}.stores"), &kind]);
+            if !was_contacted {
+                run.obligations.ask(question);
+            } else if run.system.workload_tables.len() > 1 {
+                // Each run has only one of these workloads.
+                run.obligations.settle(question);
+            }
         }
     }
 }

@@ -8,6 +8,7 @@
 //! | `termination` | handles each way in which a server can exit or crash, and decides what happens next |
 //! | `excuses` | decides whether an injected error or a watchdog explains an exit |
 //! | `crashes` | describes exits and crashes, and records them now or later |
+//! | `refused_calls` | recognises a failure that the simulated kernel has caused |
 //! | `threads` | handles the panics and uncaught exceptions that a server survives |
 //! | `withheld` | keeps the failures that a server recovers from until the run ends |
 //! | `allowed_exits` | counts the exits that the `restart` key allows, and recognises repeated jobs |
@@ -17,6 +18,7 @@ mod allowed_exits;
 mod crashes;
 mod excuses;
 mod not_ready;
+mod refused_calls;
 mod termination;
 mod threads;
 mod withheld;
@@ -83,6 +85,7 @@ pub struct Servers {
     /// file is not to blame.
     ready_kinds: BTreeSet<String>,
     undecided_handler: Option<String>,
+    refused_call_failure: Option<String>,
     withheld: WithheldFailures,
     /// The function in which a server crashed, if that crash fails the run.
     crashed_in: Option<String>,
@@ -176,6 +179,7 @@ impl Servers {
             first_release,
             ready_kinds: BTreeSet::new(),
             undecided_handler: None,
+            refused_call_failure: None,
             withheld: WithheldFailures::default(),
             crashed_in: None,
             watchdog_sites: Vec::new(),

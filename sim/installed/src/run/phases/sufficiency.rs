@@ -21,6 +21,7 @@ pub fn require_sufficient_testing(world: &mut World<'_>) -> Result<(), Stop> {
     if !world.system().has_servers() {
         return Ok(());
     }
+    world.servers().require_no_refused_call()?;
     ask_about_unstated_guarantees(world);
     // A workload that this run leaves out may read the other machines.
     if world.system().workload_tables.is_empty() || !world.plan().knobs.get(knobs::ONLY_KEYS) {

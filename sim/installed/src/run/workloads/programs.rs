@@ -35,6 +35,14 @@ struct Client {
     program: ProgramId,
     host: usize,
     log_tail: LogTail,
+    is_dismissed: bool,
+}
+
+impl Client {
+    fn dismiss(&mut self) -> ProgramId {
+        self.is_dismissed = true;
+        self.program
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -58,10 +66,22 @@ pub(super) fn received_bytes(world: &World<'_>, host: usize) -> u64 {
     world.machines().nodes().map(|node| world.run().cluster.wire.delivered(node as HostId, host as HostId)).sum()
 }
 
-/// Returns `None` for a program that was started again, whose exit does not count.
+/// Whether a machine is gone for good. A program may know only that one.
+pub(super) fn has_lost_machine(world: &World<'_>) -> bool {
+    world.system().members().any(|node| world.machines().is_absent(node) && !world.servers().is_finished_job(node))
+}
+
+/// Kills the programs of a machine, so that its traffic shows the answers to the next one.
+fn clear_machine(world: &mut World<'_>, host: usize) {
+    let Started(clients) = world.state_mut();
+    let killed: Vec<_> = clients.iter_mut().filter(|client| client.host == host).map(Client::dismiss).collect();
+    killed.into_iter().for_each(|program| world.cluster().kill_program(program));
+}
+
+/// Returns `None` for a program that was dismissed or started again, whose exit does not count.
 fn find_client<'w>(world: &'w mut World<'_>, program: ProgramId) -> Option<&'w mut Client> {
     let Started(clients) = world.state_mut();
-    clients.iter_mut().find(|client| client.program == program)
+    clients.iter_mut().find(|client| client.program == program && !client.is_dismissed)
 }
 
 /// Starts the program at this position, and returns it with its machine.
@@ -89,7 +109,7 @@ impl Workload for Programs {
                 let mut clients = Vec::new();
                 for number in 0..world.system().client.programs.len() {
                     let (program, host) = start(world, number)?;
-                    clients.push(Client { program, host, log_tail: LogTail::default() });
+                    clients.push(Client { program, host, log_tail: LogTail::default(), is_dismissed: false });
                 }
                 world.add_state(Started(clients));
                 Ok(())

@@ -88,7 +88,10 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     if let Some((node, number)) = world.function_entries.record_hit(&mut world.run) {
         super::failpoints::on_hit(world, node, number);
     }
-    if let Some(node) = world.function_entries.take_panicking() {
+    if let Some(node) = world.function_entries.take_panicking()
+        && let Some(program) = world.run.cluster.watched_program()
+        && world.programs.owner(program) == Some(Owner::Server(node))
+    {
         world.servers.note_panic(&mut world.run, node);
     }
     let includes_partial_lines = false;
@@ -103,6 +106,7 @@ pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     servers.poll_thread_failures(&mut context);
     servers.poll_unprinted_panics(&mut context, PANIC_HOOK_TIME);
     servers.poll_background_processes(&mut context)?;
+    servers.require_no_refused_call()?;
     world.faults.end_stale_holds(&mut world.run, |node| world.servers.is_running(node));
     for node in world.run.machines.nodes() {
         if world.servers.poll_ready(&mut world.run, node) {

@@ -33,8 +33,9 @@ impl World<'_> {
         self.withheld.push(failure);
     }
 
-    /// Hides all further events from the invariants and the monitor.
+    /// Hides all further events from the invariants and the monitor, and ignores the clients' assertions.
     pub fn stop_event_feed(&mut self) {
+        self.assertions.ignore_clients();
         self.run.event_feed.stop();
     }
 

@@ -105,11 +105,19 @@ impl<F: Facts> Client<F> {
         None
     }
 
-    /// Performs an operation, and returns whether it gave an error. A slow one runs on, and keeps its connection.
+    /// Performs an operation, and returns whether it gave an error within the recovery time. A client's own timeout may
+    /// give that error long after the call has become slow.
     async fn fails(&mut self, key: u64, is_write: bool) -> bool {
+        let Context { runner, workload, env, .. } = &*self.context.clone();
         self.doublings = 0;
+        let began = env.now();
         let result = self.perform(key, is_write).await;
-        self.context.workload.final_steps.fetch_add(1, Relaxed);
-        result.is_err() && self.connection.is_some()
+        workload.final_steps.fetch_add(1, Relaxed);
+        let Some(slow) = self.slow_calls.back().filter(|_| self.connection.is_none()) else { return result.is_err() };
+        while !slow.task.is_finished() && env.now().since(began) < runner.times.patience.duration() {
+            env.sleep(runner.times.quiet / 4).await;
+            workload.final_steps.fetch_add(1, Relaxed);
+        }
+        slow.has_failed.load(Relaxed)
     }
 }

@@ -241,3 +241,27 @@ fn calls_that_keep_failing_without_a_fault_raise_a_question() {
     cluster(3, 3).test_command(command, 0, "3 runs");
     cluster(3, 1).test_command(command, 3, question);
 }
+
+/// A client of one key in memory, each 20th call of which ends in `rare` after five seconds.
+fn with_rare_delay(rare: fn() -> io::Result<()>) -> Cluster<Fact> {
+    async fn attempt(env: &Env<Fact>, rare: fn() -> io::Result<()>) -> io::Result<()> {
+        let is_rare = env.rng.below(20) == 0;
+        env.sleep(if is_rare { 5 * SECOND } else { PAUSE / 100 }).await;
+        if is_rare { rare() } else { Ok(()) }
+    }
+    let cluster = super::replicas::only(Cluster::new().nodes("node", 1..=1, |_, _| pending::<()>()), "note");
+    cluster.keys(1).linearizable(
+        1,
+        move |env: Env<Fact>, _| (env, rare),
+        |(env, rare), _| Box::pin(async move { attempt(env, *rare).await.map(|()| *VALUE.lock()) }),
+        |(env, rare), _, new| Box::pin(async move { attempt(env, *rare).await.map(|()| *VALUE.lock() = Some(new)) }),
+    )
+}
+
+static VALUE: parking_lot::Mutex<Option<u64>> = parking_lot::Mutex::new(None);
+
+#[test]
+fn an_error_at_a_long_timeout_counts_as_a_failed_call() {
+    with_rare_delay(|| Ok(())).test_command("run --seeds 1..3", 0, "3 runs");
+    with_rare_delay(|| Err(io::ErrorKind::TimedOut.into())).test_command("run --seeds 1..3", 3, "`calls_may_fail`");
+}

@@ -168,6 +168,9 @@ impl Servers {
     fn record(&mut self, run: &mut RunState<'_>, failure: ServerFailure) {
         let ServerFailure { node, at_ns, ref termination, .. } = failure;
         let is_excused = run.is_excused(node, Excused::Ends);
+        if !is_excused && self.blame_refused_call(run, node, termination) {
+            return;
+        }
         if is_excused && let Some(reason) = &termination.reason {
             let is_routine = termination.status.code == Some(0)
                 && run.system.nodes[node].restart == Restart::Always
@@ -233,6 +236,9 @@ impl Servers {
 
     /// Stores a failure that the server recovers from, so that it fails the run only at the end.
     pub(super) fn withhold(&mut self, run: &mut RunState<'_>, node: usize, sign: Sign, at_ns: u64, how: Termination) {
+        if self.blame_refused_call(run, node, &how) {
+            return;
+        }
         let noticed_ns = run.now_ns();
         let termination = how.with_caught_signal(self.withheld.signal_before_exit(node, noticed_ns));
         self.withheld.add(ServerFailure { node, at_ns, noticed_ns, sign, termination });

@@ -90,7 +90,7 @@ impl Servers {
             return Some(ExcuseReason::DiskError);
         }
 
-        if manner == ExitManner::Clean && reason.contains(harness::run::AFTER_FAILPOINT) {
+        if !is_broken && manner == ExitManner::Clean && reason.contains(harness::run::AFTER_FAILPOINT) {
             return Some(ExcuseReason::ReturnedFailpoint);
         }
 

@@ -237,10 +237,7 @@ impl Servers {
         /// A shell adds this to the number of the signal that killed its command.
         const SIGNAL_STATUS_BASE: i32 = 128;
 
-        let is_own_error =
-            |line: String| log_tail::reports_error(&line) && log_tail::NetworkError::named_in(&line).is_none();
-        let has_logged_error = context.logs.has_logged_error_since(node, self.by_node[node].stop_requested_ns)
-            && context.logs.last_error_line(node).is_some_and(is_own_error);
+        let has_logged_error = context.logs.has_logged_own_error_since(node, self.by_node[node].stop_requested_ns);
         status.code().is_some_and(|code| (1..SIGNAL_STATUS_BASE).contains(&code))
             && (has_logged_error || !context.run.system.excuses_panics)
     }

@@ -43,6 +43,14 @@ impl Servers {
                 self.by_node[node].panic_began_ns = None;
             }
             match failure {
+                // The service's own hook prints the panic that has just begun.
+                ThreadFailure::Mention(line)
+                    if context.logs.injected_panic_ns(node) < self.by_node[node].panic_began_ns
+                        && context.logs.has_panic(node) =>
+                {
+                    self.by_node[node].panic_began_ns = None;
+                    self.withhold_panic(context.run, node, at_ns, frozen::OWN_PANIC_HOOK, &line);
+                }
                 ThreadFailure::Mention(line) => context.run.record_notice(Notice::ThreadException, node, &line),
                 ThreadFailure::Exception(error) => self.handle_exception(context, node, at_ns, &error),
                 ThreadFailure::Cause(cause) => {

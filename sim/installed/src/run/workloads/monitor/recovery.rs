@@ -63,7 +63,7 @@ fn missing_progress(world: &World<'_>) -> Option<String> {
     let states = programs::states(world);
     let is_silent = |host: &usize| running.checked_ns.get(host).is_none_or(|at_ns| *at_ns < fresh_ns(world));
     // If some programs wait without faults, as for a lock, others may wait after them. One may use only a lost machine.
-    let needs_each = baseline.programs.len() == states.len() && !has_lost_machine(world);
+    let needs_each = baseline.programs.len() == states.len() && !programs::has_lost_machine(world);
     for (position, (host, is_running)) in states.iter().enumerate() {
         if *is_running
             && is_silent(host)
@@ -127,7 +127,7 @@ fn require_each_invariant(world: &mut World<'_>) -> Result<(), Stop> {
 /// One working client must not hide another that the servers ignore, even if neither reports facts.
 fn require_each_answer(world: &mut World<'_>) -> Result<(), Stop> {
     let is_expected = world.state::<Baseline>().are_all_answered && world.faults().any_injected();
-    if !is_expected || programs::states(world).is_empty() || has_lost_machine(world) {
+    if !is_expected || programs::states(world).is_empty() || programs::has_lost_machine(world) {
         return Ok(());
     }
     world.run_until(fresh_ns(world), &|_| false)?;
@@ -138,10 +138,6 @@ fn require_each_answer(world: &mut World<'_>) -> Result<(), Stop> {
     let detail =
         format!("the program on {} got no answer for {limit} after all faults ended", world.machine_name(host));
     report(world, PROGRESS_CHECK, "no-progress", detail)
-}
-
-fn has_lost_machine(world: &World<'_>) -> bool {
-    world.system().members().any(|node| world.machines().is_absent(node))
 }
 
 fn require_goals(world: &mut World<'_>) -> Result<(), Stop> {

@@ -5,7 +5,7 @@
 use harness::{plan::Nanos, run::Failure, verdict::Class};
 use machine::cluster::{HostId, ProgramId};
 
-use super::{received_bytes, start, states};
+use super::{clear_machine, has_lost_machine, received_bytes, start, states};
 use crate::{
     facts::frozen::NoRecovery,
     run::{phases::recovery::report_no_recovery, state::Stop, world::World},
@@ -20,6 +20,8 @@ struct Restarted {
     host: usize,
     program: ProgramId,
     before: Activity,
+    /// Whether it has reported facts. That is unknown if it shares its machine.
+    owes_fact: bool,
 }
 
 /// The totals of a client machine.
@@ -52,7 +54,7 @@ impl Restarted {
 
     /// A reply may be an error or a handshake, so a program that has reported facts must do that again.
     fn is_done(&self, world: &World<'_>) -> bool {
-        let has_fact = self.before.facts == 0 || Activity::on(world, self.host).facts > self.before.facts;
+        let has_fact = !self.owes_fact || Activity::on(world, self.host).facts > self.before.facts;
         self.has_reply(world) && has_fact || !self.has_asked(world) && world.programs().has_exited(self.program)
     }
 }
@@ -67,17 +69,29 @@ pub fn require_answers(world: &mut World<'_>) -> Result<(), Stop> {
     if exited.is_empty() || !world.faults().any_injected() {
         return Ok(());
     }
-    let is_lost = |node| world.machines().is_absent(node) && !world.servers().is_finished_job(node);
-    if world.system().members().any(is_lost) {
+    if has_lost_machine(world) {
         world.record_gap(CoverageGap::ExitedPrograms);
         return Ok(());
     }
 
     world.stop_event_feed();
+    // Traffic is counted by machine, so programs that share one take turns.
+    let hosts = world.system().client.count as usize;
+    exited.chunk_by(|one, next| one / hosts == next / hosts).try_for_each(|numbers| restart(world, numbers))
+}
+
+/// Starts programs on different machines again, and waits for their answers.
+fn restart(world: &mut World<'_>, numbers: &[usize]) -> Result<(), Stop> {
+    let hosts: Vec<usize> = states(world).into_iter().map(|(host, _)| host).collect();
     let mut waiting = Vec::new();
-    for number in exited {
+    for &number in numbers {
+        let is_shared = hosts.iter().filter(|host| **host == hosts[number]).count() > 1;
+        if is_shared {
+            clear_machine(world, hosts[number]);
+        }
         let (program, host) = start(world, number)?;
-        waiting.push(Restarted { number, host, program, before: Activity::on(world, host) });
+        let before = Activity::on(world, host);
+        waiting.push(Restarted { number, host, program, before, owes_fact: before.facts > 0 && !is_shared });
     }
     let limit = world.system().limits.recovery;
     let deadline_ns = world.deadline_after(limit);
