@@ -32,8 +32,8 @@ const EXAMPLES: &[&str] = &[
     "docs/campaigns.md",
     "docs/checks.md",
     "docs/clients.md",
-    "docs/clusters.md#A first system",
-    "docs/clusters.md#An application with a database",
+    "docs/servers.md#A first system",
+    "docs/servers.md#An application with a database",
     "docs/compose.md",
     "docs/fixes.md#Accept known failures",
     "docs/fixes.md#From a failure to a regression test",
@@ -215,7 +215,7 @@ fn the_guide_for_an_incident_prints_what_it_shows() {
 #[test]
 #[ignore = "slow: it needs servers"]
 fn the_guide_for_clusters_prints_what_it_shows() {
-    follow_with(&["docs/clusters.md#A first system", "docs/fixes.md#Accept known failures"], &[]);
+    follow_with(&["docs/servers.md#A first system", "docs/fixes.md#Accept known failures"], &[]);
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn the_guide_for_states_prints_what_it_shows() {
 #[test]
 #[ignore = "slow: it needs PostgreSQL"]
 fn the_guide_for_applications_prints_what_it_shows() {
-    follow("docs/clusters.md#An application with a database");
+    follow("docs/servers.md#An application with a database");
 }
 
 #[test]
