@@ -1,5 +1,8 @@
 //! Hashes the bytes that a cluster's programs write to files, sockets, pipes and their output, so that the harness can
 //! compare two runs. Hashing does not affect the run.
+//!
+//! The hashes leave out writes to devices, writes through a mapping of a file that is not on the simulated disk, and
+//! those of `once`. A plan that withholds a secret stores no hash, because anyone could test guesses against it.
 
 use crate::{
     kernel::{

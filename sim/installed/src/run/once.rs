@@ -3,6 +3,9 @@
 //! The command runs with a fixed seed, in an isolated process that receives only a [`Recipe`] and not the plan. Equal
 //! recipes therefore produce equal disks, no matter which plan needed one first. Each process keeps the disks
 //! for all of its runs, and other processes load them from the cache.
+//!
+//! The command runs as the node's user. It gets only the node's `env`, the `--path` directory and the variables of the
+//! Antithesis SDKs.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},

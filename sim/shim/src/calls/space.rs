@@ -5,6 +5,9 @@
 //!
 //! A full disk behaves as ext4 does: it rejects the calls that need a new block, and no others. Databases rely on that
 //! when they preallocate their logs.
+//!
+//! So a program can still create empty files, rename, remove, truncate and sync. It cannot write into a hole, create a
+//! directory, or create a symbolic link with a target of 60 bytes or more.
 
 use core::{ffi::CStr, ops::Range};
 

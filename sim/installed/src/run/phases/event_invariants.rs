@@ -2,6 +2,9 @@
 //!
 //! Each command reads the events as JSON lines. Its last line of output is either the number of events that it checked,
 //! or, with exit status 99, the number of the event that breaks the rule, followed by a message.
+//!
+//! Among faults, the event `ready` means only that the program listens on its ports, or has none. The extra power
+//! losses of a sweep have no events.
 
 use std::{fs, path::Path};
 

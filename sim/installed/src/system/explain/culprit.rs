@@ -3,6 +3,9 @@
 //! A suspect is guilty if the plan that is [cut](Cut) down to it fails, and passes without it. That usually takes two
 //! short runs. Only if the guesses are wrong does a bisection find the shortest prefix of the faults that still fails.
 //! It relies on determinism: a plan with its later faults disabled behaves identically up to the first of them.
+//!
+//! `run` and `fuzz` group failures by the guilty fault and its file or function. Files on shared volumes are not
+//! considered.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,8 @@
 //! Decides whether a system call can be made to fail, and how.
 //!
 //! Only files on the simulated disk and in `/dev/shm` are eligible, so that no program fails to load its libraries.
+//!
+//! `close` and `rmdir` never get an injected error.
 
 use core::ffi::CStr;
 

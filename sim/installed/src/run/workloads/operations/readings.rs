@@ -3,6 +3,9 @@
 //! A *reading* runs the invariant's command once for each node, and its output is a *state*. A reading is correct if
 //! each node's lines match one of the allowed states. If the invariant has `equal-at-rest`, all replicas must also
 //! agree. An `invariant_index` is an index into `operator.states`.
+//!
+//! A state that keeps changing while the clients are paused gives no verdict. A test template cannot be paused, so its
+//! state is not compared.
 
 use std::collections::BTreeSet;
 
