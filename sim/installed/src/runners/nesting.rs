@@ -3,6 +3,19 @@
 //! A case's identity is the list of names that its runner reports, such as a file, a suite and a title. Its *full name*
 //! joins them. For Go, Rust and Python, that loses nothing. Other runners allow any text in a name, so only the list
 //! tells a subtest of `parse` from a separate case called `parse/large`.
+//!
+//! Full names end up in fingerprints:
+//!
+//! | command | case name |
+//! |---|---|
+//! | `pytest` | `tests/test_cart.py::test_save[1]` |
+//! | `python -m unittest` | `test_cart.Cart.test_save` |
+//! | `go test` | `example.com/shop/cart.TestSave/empty` |
+//! | `cargo test`, `cargo nextest run` | `shop cart::saves`, or `shop::api saves` for `tests/api.rs` |
+//! | `node --test` | `cart.test.js > Cart > saves` |
+//! | `ctest` | the ctest test name |
+//! | `mvn` | `shop.CartTest.saves` |
+//! | `prove` | `t/cart.t > saves` |
 
 use std::collections::BTreeMap;
 

@@ -4,6 +4,10 @@
 //! a file. Runs record evidence for them, and the summary reports those that no run met.
 //!
 //! The tests in `keys` require every system file key to have an obligation, or a stated reason why it needs none.
+//!
+//! A default search owes an item only if it includes a scenario that can meet it. That is `faults` for faults,
+//! failpoints and roles, also their own scenario for admin tables and upgrades, and any scenario for properties and
+//! workloads.
 
 #[cfg(test)]
 mod keys;
