@@ -21,8 +21,8 @@ const CLUSTER: &str = "[node.db]\ncommand = 'exec /here/keeper serve log'\n\
 const UNPAUSABLE_CLIENT: &str = "[client]\ncommand = './keeper work'\ndump = './keeper dump db'\n[run]\ntime = '8s'\n";
 
 fn without_calm_period(plan: &str) -> String {
-    let Some((before, after)) = plan.split_once("calm-calls = ") else { return plan.to_owned() };
-    format!("{before}calm-calls = 0{}", after.trim_start_matches(|digit: char| digit.is_ascii_digit()))
+    let Some((before, after)) = plan.split_once("\"calm-calls\" = ") else { return plan.to_owned() };
+    format!("{before}\"calm-calls\" = 0{}", after.trim_start_matches(|digit: char| digit.is_ascii_digit()))
 }
 
 fn plan(folder: &Folder, seed: u64) -> String {
