@@ -48,7 +48,7 @@ runs:
     - name: Restore an earlier build
       id: cache
       if: steps.source.outputs.key != ''
-      uses: actions/cache/restore@v5
+      uses: actions/cache/restore@v6
       with:
         path: ${{ steps.source.outputs.file }}
         key: ${{ steps.source.outputs.key }}
@@ -62,7 +62,7 @@ runs:
     # `actions/cache` saves only after a successful job, so a job that finds a bug would build again each time.
     - name: Save the build
       if: steps.build.outputs.built == 'true'
-      uses: actions/cache/save@v5
+      uses: actions/cache/save@v6
       with:
         path: ${{ steps.source.outputs.file }}
         key: ${{ steps.source.outputs.key }}
@@ -81,7 +81,7 @@ runs:
       run: bash "$GITHUB_ACTION_PATH/ci/github/action.sh"
     - name: Keep the failures
       if: failure() && steps.run.outputs.failures != ''
-      uses: actions/upload-artifact@v6
+      uses: actions/upload-artifact@v7
       with:
         name: ${{ inputs.artifact }}
         # The disks of a failure may contain secrets. `run` with its seed makes them again.

@@ -28,10 +28,10 @@ jobs:
       matrix:
         part: [1, 2, 3, 4]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: fast }
-      - uses: actions/cache/restore@v5
+      - uses: actions/cache/restore@v6
         with:
           path: target/jobs/fuzz/corpus
           key: corpus-${{ matrix.part }}-${{ github.run_id }}-${{ github.run_attempt }}
@@ -40,17 +40,17 @@ jobs:
         env:
           MINUTES: ${{ inputs.minutes || 300 }}
           SHARD: ${{ matrix.part }}/4
-      - uses: actions/cache/save@v5
+      - uses: actions/cache/save@v6
         if: always()
         with:
           path: target/jobs/fuzz/corpus
           key: corpus-${{ matrix.part }}-${{ github.run_id }}-${{ github.run_attempt }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: junit-${{ matrix.part }}
           path: target/jobs/fuzz/campaign.xml
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: corpus-${{ matrix.part }}
@@ -60,7 +60,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: ubuntu }
       - run: ci/jobs/defects 1000
@@ -69,7 +69,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: ubuntu }
       - run: ci/jobs/facts 4000
@@ -78,7 +78,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: advisories, micromamba: true }
       - run: ci/jobs/advisories 10
@@ -87,7 +87,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: ubuntu }
       - run: ci/jobs/raft-rs 5
@@ -100,7 +100,7 @@ jobs:
       image: rust:1-bookworm
       options: --privileged --cgroupns=host --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: hosts }
       - run: ci/jobs/hosts 100
@@ -110,7 +110,7 @@ jobs:
     timeout-minutes: 130
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: searches, micromamba: true }
       - run: ci/jobs/searches 120
@@ -120,7 +120,7 @@ jobs:
     timeout-minutes: 60
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: runtimes, micromamba: true }
       - run: ci/jobs/runtimes 10
@@ -130,7 +130,7 @@ jobs:
     timeout-minutes: 100
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: builds }
       - run: ci/jobs/builds 2
@@ -141,7 +141,7 @@ jobs:
     timeout-minutes: 100
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: newest-compiler, compiler: stable, micromamba: true }
       - run: ci/jobs/test 90
@@ -151,12 +151,12 @@ jobs:
     timeout-minutes: 300
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - &prepare
         uses: ./.github/actions/prepare
         with: { cache: debian, micromamba: true }
       - run: ci/jobs/known-bugs 20
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: known-bugs
@@ -176,14 +176,14 @@ jobs:
           - galera mongodb mongodb-sharded patroni rabbitmq
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *prepare
       - run: |
           # shellcheck disable=SC2086
           ci/jobs/newest-systems 35 $NAMES
         env:
           NAMES: ${{ matrix.names }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: newest-systems-${{ strategy.job-index }}
@@ -194,7 +194,7 @@ jobs:
     timeout-minutes: 300
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *prepare
       - run: ci/jobs/large-systems 5
 
@@ -203,7 +203,7 @@ jobs:
     timeout-minutes: 60
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *prepare
       - run: ci/jobs/seccomp 5
 
@@ -212,7 +212,7 @@ jobs:
     timeout-minutes: 90
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *prepare
       - run: ci/jobs/old-kernel 3
 
@@ -221,7 +221,7 @@ jobs:
     timeout-minutes: 60
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *prepare
       - run: ci/jobs/slurm 1
 
@@ -230,6 +230,6 @@ jobs:
     timeout-minutes: 60
     container: *debian
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *prepare
       - run: ci/jobs/kubernetes 1

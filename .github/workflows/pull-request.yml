@@ -16,14 +16,14 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: ubuntu }
       - run: ci/jobs/scenarios 20
         env:
           # For a pull request, GitHub checks out a merge with `main`. The author knows only the commit of the branch.
           COMMIT: ${{ github.event.pull_request.head.sha || github.sha }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: scenarios

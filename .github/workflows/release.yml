@@ -19,11 +19,11 @@ jobs:
     # Ubuntu 22.04 with git and a C compiler. The program runs wherever glibc is at least as new as here: 2.35.
     container: buildpack-deps:jammy
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: archive, micromamba: true }
       - run: ci/jobs/archive 200
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: archive
           path: target/jobs/archive
@@ -35,8 +35,8 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: archive
           path: target/jobs/archive

@@ -20,7 +20,7 @@ jobs:
       image: rust:1-bookworm
       options: --privileged --cgroupns=host --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with: { cache: test, micromamba: true }
       - run: ci/jobs/test 90

@@ -27,7 +27,7 @@ runs:
       env:
         COMPILER: ${{ inputs.compiler }}
       run: ci/github/prepare-runner "$COMPILER"
-    - uses: actions/cache@v5
+    - uses: actions/cache@v6
       with:
         path: |
           ${{ steps.runner.outputs.registry }}
@@ -37,7 +37,7 @@ runs:
         key: ${{ inputs.cache }}-${{ steps.runner.outputs.compiler }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
         restore-keys: ${{ inputs.cache }}-${{ steps.runner.outputs.compiler }}-
     - if: inputs.micromamba == 'true'
-      uses: mamba-org/setup-micromamba@v2
+      uses: mamba-org/setup-micromamba@v3
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
