@@ -296,6 +296,27 @@ mod tests {
     }
 
     #[test]
+    fn a_search_owes_an_unmet_declaration_that_had_its_runs_and_is_not_exempt() {
+        let term = || Term::new("admin", &["compact"]);
+        let unmet = (Row::Lacking(term(), Term::of_words("rare")), 5);
+        let (required, exempt) = (|runs| (Row::Required(term(), 3), runs), |name: &str| (Row::Exempt(name.into()), 1));
+        for (rows, is_owed) in [
+            (vec![], false),
+            (vec![required(2)], false),
+            (vec![required(3)], true),
+            (vec![required(3), (Row::Met(term()), 1)], false),
+            (vec![required(3), exempt("compact")], false),
+            (vec![required(3), exempt("admin")], true),
+            (vec![(Row::Required(Term::new("admin", &["other"]), 3), 3)], false),
+        ] {
+            let mut evidence = evidence::Evidence::default();
+            evidence.extend(rows.iter().cloned().chain([unmet.clone()]));
+            let obligations = from_evidence(AnySystem::of::<crate::counter::Counter>(), &evidence);
+            assert_eq!(!overdue(&obligations, &evidence).is_empty(), is_owed, "{rows:?}");
+        }
+    }
+
+    #[test]
     fn each_declaration_gets_one_seed_of_any_default_search_with_its_further_seeds() {
         for first in [1, 1_000] {
             let turns = (first..first + 60).map(|seed| AimTurn::of(seed, 7)).filter(|turn| turn.is_aimed);

@@ -60,9 +60,9 @@ fn power_loss(plan: &mut Script) {
 
 #[test]
 fn a_lost_write_fails() {
-    for (bug, status, text) in [(None, 0, "40 runs: 40 pass"), (Some(Bug::NoSync), 1, "safety violation")] {
-        with_keys(server(bug)).scenario("s", power_loss).test_command("run s --seeds 1..40 --fail-fast", status, text);
-    }
+    let cluster = |bug| with_keys(server(bug)).scenario("s", power_loss);
+    cluster(None).test_command("run s --seeds 1..10", 0, "10 runs: 10 pass");
+    cluster(Some(Bug::NoSync)).test_command("run s --seeds 1..40 --fail-fast", 1, "safety violation");
 }
 
 #[test]

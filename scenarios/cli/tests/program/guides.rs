@@ -248,7 +248,7 @@ fn a_flaky_test_goes_from_its_failure_to_a_confirmed_fix() {
 }
 
 #[test]
-#[ignore = "night: it builds tokio, and searches for the failure"]
+#[ignore = "slow: it builds tokio, and searches for the failure"]
 fn a_cargo_project_keeps_its_failure_as_a_test() {
     // This workspace has already downloaded the dependencies.
     follow_with(&["docs/rust.md"], &[("CARGO_NET_OFFLINE", Path::new("true")), ("CLONE", repository())]);

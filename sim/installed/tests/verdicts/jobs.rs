@@ -25,10 +25,9 @@ fn with_worker(recover: &str) -> Folder {
     let work = "work() { sleep 0.3; /here/keeper add results $1 && mkdir $1/done; }";
     let take = "for job in $(/here/keeper elements queue); do [ -e $job ] || { mkdir $job; echo took $job; work $job & }; done";
     let open = "open() { for job in *; do [ -e $job/done ] || echo $job; done; }";
-    folder.write(
-        "worker",
-        &format!("{work}\n{open}\n[ -n \"$FIRST\" ] || {{ {recover}; }}\nwhile :; do {take}; sleep 0.5; done"),
-    );
+    // A control waits for minutes, so the worker slows down.
+    let poll = format!("for turn in $(seq 20); do {take}; sleep 0.5; done; while :; do {take}; sleep 20; done");
+    folder.write("worker", &format!("{work}\n{open}\n[ -n \"$FIRST\" ] || {{ {recover}; }}\n{poll}"));
     folder
 }
 

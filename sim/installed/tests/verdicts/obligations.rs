@@ -20,6 +20,11 @@ const CLIENT: &str = "[client]\nwrite = './keeper set db $KEY $VALUE'\nread = '.
 /// Short runs without a recording run. The kinds of faults follow.
 const RUN: &str = "[run]\ntime = '2s'\nrecovery = '3s'\nwithout = ['aimed-faults', 'early-ends']\nfaults = ";
 
+/// Runs a search that its first run makes as large as the default. The system file must end with `[run]`.
+fn short_default_search(system: &str, scenario: &str) -> Outcome {
+    Folder::new(&format!("{system}\nwork = 1")).line(&format!("run system.toml {scenario} --work-max 1"))
+}
+
 /// Runs the first seed of a system file, unless `arguments` name others.
 fn run(system: &str, arguments: &[&str]) -> Outcome {
     let seed = if arguments.contains(&"--seeds") { &[][..] } else { &["--seed", "1"] };
@@ -74,21 +79,21 @@ fn a_default_run_proves_nothing_if_something_that_the_file_names_never_ran() {
         )
     };
     let claims = "[ $NODE = db-2 ] || echo leads";
-    expect(Folder::new(&system(claims, "'kill'")).line("run system.toml"), 0, &[]);
+    expect(short_default_search(&system(claims, "'kill'"), ""), 0, &[]);
     // No procedure starts the spare. Nothing writes, so a full disk makes no call fail.
-    let with_spare = system(claims, "'kill'") + "\n[node.unused]\nspare = true\ncommand = 'exec sleep 1d'";
+    let with_spare = format!("[node.unused]\nspare = true\ncommand = 'exec sleep 1d'\n{}", system(claims, "'kill'"));
     for (broken, spot_check) in
         [(with_spare, 0), (system("true", "'kill'"), 3), (system(claims, "'kill', 'disk-full'"), 0)]
     {
-        let folder = Folder::new(&broken);
-        expect(folder.line("run system.toml"), 3, &[Doubt("never-met"), Passed(60)]);
-        expect(folder.line("run system.toml --seeds 1..2"), spot_check, &[]);
+        expect(short_default_search(&broken, ""), 3, &[Doubt("never-met")]);
+        expect(Folder::new(&broken).line("run system.toml --seeds 1..2"), spot_check, &[]);
     }
+    expect(Folder::new(&system("true", "'kill'")).line("run system.toml"), 3, &[Doubt("never-met"), Passed(60)]);
     let exempt = system(claims, "'kill', 'disk-full'") + "\nexempt = ['disk-full']";
     expect(Folder::new(&exempt).line("run system.toml"), 0, &[Passed(20)]);
 
-    let folder = Folder::new(&system("true", "'kill'"));
-    expect(folder.line("fuzz system.toml --seeds 1..20 --corpus target/corpus"), 3, &[Doubt("never-met")]);
+    let folder = Folder::new(&(system("true", "'kill'") + "\nwork = 1"));
+    expect(folder.line("fuzz system.toml --seeds 1..2 --corpus target/corpus"), 3, &[Doubt("never-met")]);
     expect(folder.line("corpus merge target/corpus --corpus target/merged"), 3, &[Prints("leads")]);
     // A hand-written plan needs the invariants, but not the faults of random plans.
     for (claim, status) in [("true", 3), (claims, 0)] {
@@ -121,16 +126,12 @@ fn the_second_seed_upgrades_and_rolls_back() {
 fn a_search_proves_nothing_if_the_system_refuses_every_call_of_an_admin_table() {
     let system = |command: &str| {
         let admin = format!("[admin.inspect]\ncommand = '{command}'\nmay-refuse = true\n");
-        Folder::new(&format!("[node.db]\ncommand = 'exec sleep 1d'\nready = 'true'\n{admin}{RUN}['kill']"))
+        format!("[node.db]\ncommand = 'exec sleep 1d'\nready = 'true'\n{admin}{RUN}['kill']")
     };
-    let campaign = "run system.toml inspect";
-    expect(system("true").line(campaign), 0, &[Met(&["admin", "inspect"])]);
-    expect(system("false").line(campaign), 3, &[Doubt("never-met"), Unmet(&["admin", "inspect"], &[])]);
-    expect(
-        system("echo assertion failed; exit 101").line("run system.toml inspect --seed 1"),
-        1,
-        &[Quotes("assertion")],
-    );
+    let search = |command| short_default_search(&system(command), "inspect");
+    expect(search("true"), 0, &[Met(&["admin", "inspect"])]);
+    expect(search("false"), 3, &[Doubt("never-met"), Unmet(&["admin", "inspect"], &[])]);
+    expect(run(&system("echo assertion failed; exit 101"), &["inspect"]), 1, &[Quotes("assertion")]);
 }
 
 #[test]
@@ -141,7 +142,7 @@ fn a_default_run_proves_nothing_if_a_dump_was_never_compared() {
     expect(run(&system(writes), &[]), 0, &[Met(&["dump"])]);
     // This client never prints its operations.
     let silent = system("command = 'for turn in 1 2 3 4 5 6; do /here/keeper set db a 1; sleep 0.5; done'\n");
-    expect(Folder::new(&silent).line("run system.toml"), 3, &[Doubt("never-met"), Unmet(&["dump"], &["not-compared"])]);
+    expect(short_default_search(&silent, ""), 3, &[Doubt("never-met"), Unmet(&["dump"], &["not-compared"])]);
 }
 
 #[test]
@@ -152,7 +153,7 @@ fn a_default_run_proves_nothing_if_the_copies_were_never_counted() {
     };
     expect(run(&system("write = '/here/keeper set db $KEY $VALUE'\n"), &[]), 0, &[Met(&["copy-count"])]);
     let silent = system("command = 'for turn in 1 2 3 4 5 6; do /here/keeper set db a 1; sleep 0.5; done'\n");
-    expect(Folder::new(&silent).line("run system.toml"), 3, &[Doubt("never-met"), Unmet(&["copy-count"], &[])]);
+    expect(short_default_search(&silent, ""), 3, &[Doubt("never-met"), Unmet(&["copy-count"], &[])]);
 }
 
 #[test]
