@@ -117,8 +117,8 @@ pub const CRATES: &[Crate] = &[
     Crate {
         folder: "scenarios/store",
         name: "scenarios",
-        may_use: &["env", "failpoints", "harness", "installed", "node", "sim"],
-        never: &[],
+        may_use: &["env", "failpoints", "harness", "node", "sim"],
+        never: &["installed"],
     },
     Crate { folder: "scenarios/raft-kv", name: "raft-kv", may_use: &["reenact"], never: &["node"] },
     Crate {

@@ -1,9 +1,12 @@
 //! The entry point of the `reenact` binary.
 
+#[cfg(madsim)]
+mod program;
+
 use std::process::ExitCode;
 
 #[cfg(madsim)]
-use scenarios::{program::main as run, sim_env::Allocator};
+use {program::main as run, scenarios::sim_env::Allocator};
 
 #[cfg(all(not(madsim), target_arch = "x86_64", target_os = "linux", target_env = "gnu"))]
 use installed::alone as run;

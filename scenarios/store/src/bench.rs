@@ -43,9 +43,6 @@ pub struct Args {
     /// Measures only the baseline: raft-rs on the simulated network
     #[arg(long)]
     baseline: bool,
-    /// The earlier name of `--baseline`
-    #[arg(long, hide = true)]
-    bare: bool,
     /// Prints a JSON array
     #[arg(long)]
     json: bool,
@@ -77,10 +74,7 @@ impl Figure {
 /// Measures and prints all figures.
 #[expect(clippy::print_stderr, reason = "a command")]
 pub fn bench(args: Args) -> anyhow::Result<u8> {
-    if args.bare {
-        output::hint("the flag `--bare` is now called `--baseline`");
-    }
-    if args.baseline || args.bare {
+    if args.baseline {
         let figures = baseline_figures(&args)?;
         print(&figures, args.json)?;
         return Ok(exit::PASSED);

@@ -25,12 +25,11 @@
 //! | [`site`] | coverage marks of the checkers and the operator |
 //! | [`budget`] | how many stores a plan may remove permanently |
 //! | [`baseline`] | the raft-rs baseline, against which the benchmark measures speed |
-//! | [`program`] | the program `reenact` |
 //! | `forks` | tests many defects by forking a single run |
-//! | `bench` | the command `bench`, which measures speed |
+//! | [`mod@bench`] | the command `bench`, which measures speed |
 
 pub mod baseline;
-mod bench;
+pub mod bench;
 pub mod budget;
 pub mod catalog;
 pub mod check;
@@ -42,7 +41,6 @@ mod forks;
 pub mod nemesis;
 pub mod pattern;
 pub mod plan;
-pub mod program;
 pub mod run;
 pub mod sim_env;
 pub mod site;

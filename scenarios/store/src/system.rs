@@ -25,7 +25,7 @@ use crate::{
     event::{ClientEvent, Topic},
     forks, pattern,
     plan::{Action, Cluster, Plan, Setup, Workload, knobs, setup::WORKLOAD_KEYS},
-    program, run,
+    run,
     sim_env::{self, ContentHash},
     site, subjects, swarm,
 };
@@ -230,7 +230,8 @@ impl System for Store {
     }
 
     fn refuse_system_file(name: &Path) -> Option<Refused> {
-        program::refuse_system_file(name)
+        let is_toml = name.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
+        (is_toml && !HAS_MACHINE).then(|| needs_machine(name))
     }
 
     fn may_shrink(original: &Plan, smaller: &Plan) -> bool {
@@ -254,6 +255,18 @@ impl System for Store {
     fn leak_entropy() {
         sim_env::leak_entropy();
     }
+}
+
+const HAS_MACHINE: bool =
+    cfg!(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu", not(feature = "without-machine")));
+
+/// Returns the error of a program that has only the store.
+pub fn needs_machine(file: &Path) -> Refused {
+    Refused(format!(
+        "{} needs the simulated Linux machine, which this program does not have; \
+         use a host with an x86-64 CPU and the GNU C library",
+        file.display()
+    ))
 }
 
 fn releases() -> Vec<Entry> {

@@ -42,7 +42,7 @@ pub struct AnySystem {
     pub(crate) needs_system_file: bool,
     /// Whether each run needs a fresh process at fixed addresses. See [`System::ISOLATES_RUNS`].
     pub(crate) forks_runs: bool,
-    /// Whether the system is a `sim::Cluster`. Its random plans [need a recording run](System::aiming), and `run`
+    /// Whether the system is a `Cluster`. Its random plans [need a recording run](System::aiming), and `run`
     /// includes them even if it has scenarios.
     pub(crate) is_declared: bool,
     /// The default real-time limit for one run (`--run-timeout`).

@@ -18,6 +18,7 @@ mod crash_report;
 mod files;
 mod json_facts;
 mod network_errors;
+mod non_finite;
 mod threads;
 
 use std::collections::VecDeque;
@@ -32,6 +33,7 @@ pub use self::{
     files::file_clause,
     json_facts::JsonFact,
     network_errors::NetworkError,
+    non_finite::quote_non_finite,
     threads::{ThreadFailure, ThreadFailureParser},
 };
 

@@ -1,6 +1,6 @@
 //! The cluster runner: the steps and phases of a run that suit every system of several processes.
 //!
-//! Most systems use it through [`Cluster`](crate::Cluster). One that implements [`System`] itself, such as the
+//! Most systems use it through [`Cluster`](crate::cluster::Cluster). One that implements [`System`] itself, such as the
 //! built-in store, implements [`Hooks`] and calls [`phases`].
 //!
 //! | item | job |

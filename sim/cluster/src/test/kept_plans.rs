@@ -64,14 +64,11 @@ fn is_for_processes(plan: &Fields<'_, '_>) -> Result<bool, PlanError> {
 }
 
 fn toml_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    paths.sort();
     let mut files = Vec::new();
-    for path in paths {
-        if path.is_dir() {
-            files.extend(toml_files(&path)?);
-        } else if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml")) {
-            files.push(path);
+    for entry in walkdir::WalkDir::new(directory).follow_links(true).sort_by_file_name() {
+        let entry = entry?;
+        if !entry.file_type().is_dir() && entry.path().extension().is_some_and(|it| it.eq_ignore_ascii_case("toml")) {
+            files.push(entry.into_path());
         }
     }
     Ok(files)

@@ -5,12 +5,11 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    process::Command,
     time::SystemTime,
 };
 
+use cargo_metadata::{Dependency, DependencyKind, MetadataCommand, Package, Target};
 use runs::sources::{self, Rule};
-use serde_json::Value;
 
 /// Cargo puts the outputs of a unit into `build/PACKAGE/HASH/out`.
 const BUILD_DIRECTORY: &str = "build";
@@ -23,39 +22,34 @@ pub struct Workspace {
     pub target: PathBuf,
     /// The names of its libraries and programs.
     pub crates: Vec<String>,
-    metadata: Value,
+    root: PathBuf,
+    packages: Vec<Package>,
 }
 
 impl Workspace {
     /// Asks cargo.
     pub fn read() -> Self {
-        let ask = |cargo| {
-            let output = Command::new(cargo).args(["metadata", "--no-deps", "--format-version=1"]).output().ok()?;
-            serde_json::from_slice::<Value>(&output.stdout).ok()
+        let ask = |cargo| MetadataCommand::new().cargo_path(cargo).no_deps().exec().ok();
+        let Some(metadata) = std::env::var_os("CARGO").and_then(ask) else {
+            return Self { target: "target".into(), crates: Vec::new(), root: PathBuf::new(), packages: Vec::new() };
         };
-        let metadata = std::env::var_os("CARGO").and_then(ask).unwrap_or_default();
-        let is_product =
-            |target: &&Value| items(&target["kind"]).any(|kind| ["lib", "rlib", "bin"].contains(&text(kind)));
-        let targets = items(&metadata["packages"]).flat_map(|package| items(&package["targets"]));
-        let mut crates: Vec<String> =
-            targets.filter(is_product).filter_map(|target| Some(target["name"].as_str()?.replace('-', "_"))).collect();
-        crates.sort();
-        crates.dedup();
-        Self { target: metadata["target_directory"].as_str().unwrap_or("target").into(), crates, metadata }
+        let targets = metadata.packages.iter().flat_map(|package| &package.targets);
+        let products = targets.filter(|target| target.is_lib() || target.is_rlib() || target.is_bin());
+        let crates = BTreeSet::from_iter(products.map(|target| target.name.replace('-', "_"))).into_iter().collect();
+        let (target, root) = (metadata.target_directory.into(), metadata.workspace_root.into());
+        Self { target, crates, root, packages: metadata.packages }
     }
 
     /// Lists the sources of the running test beside `link`, so that later commands can refuse an outdated build.
     pub fn list_test_sources(&self, link: &Path) -> io::Result<()> {
         let manifest = std::env::var_os("CARGO_MANIFEST_DIR").map(|directory| Path::new(&directory).join("Cargo.toml"));
-        let is_own = |member: &&Value| manifest.as_deref() == Some(Path::new(text(&member["manifest_path"])));
-        let (Some(root), Some(package)) = (self.root(), items(&self.metadata["packages"]).find(is_own)) else {
-            return Ok(());
-        };
-        let binary = std::env::current_exe()?;
-        let packages = self.local_packages(text(&package["name"]), true);
-        let members = items(&self.metadata["packages"]).filter(|member| packages.contains(text(&member["name"])));
+        let is_own = |member: &&Package| manifest.as_deref() == Some(member.manifest_path.as_std_path());
+        let Some(package) = self.packages.iter().find(is_own) else { return Ok(()) };
+        let (root, binary) = (&self.root, std::env::current_exe()?);
+        let packages = self.local_packages(&package.name, true);
+        let members = self.packages.iter().filter(|member| packages.contains(member.name.as_str()));
         let mut manifests = vec![root.join("Cargo.toml"), root.join("Cargo.lock")];
-        manifests.extend(members.map(|member| PathBuf::from(text(&member["manifest_path"]))));
+        manifests.extend(members.map(|member| PathBuf::from(&member.manifest_path)));
 
         // Cargo has just seen them, and not every change of theirs rebuilds the test.
         let checked = manifests.iter().chain([&binary]).filter_map(|path| sources::modified(path)).max();
@@ -71,29 +65,25 @@ impl Workspace {
         let mut all: Vec<PathBuf> = of_cargo.flat_map(|rule| rule.sources).filter(|path| path.is_absolute()).collect();
 
         // Cargo writes that file only for the programs that its command line selects.
-        let is_program = |target: &Value| target["kind"][0] == "bin" && program.ends_with(text(&target["name"]));
-        if let Some(package) = items(&self.metadata["packages"]).find(|it| items(&it["targets"]).any(is_program)) {
-            let packages = self.local_packages(text(&package["name"]), false);
+        let is_program = |target: &Target| target.is_bin() && program.ends_with(&target.name);
+        if let Some(package) = self.packages.iter().find(|package| package.targets.iter().any(is_program)) {
+            let packages = self.local_packages(&package.name, false);
             all.extend(self.sources(&program, &program.with_file_name(BUILD_DIRECTORY), &packages));
         }
         sources::write_list(link, &all, SystemTime::UNIX_EPOCH)
-    }
-
-    fn root(&self) -> Option<&Path> {
-        self.metadata["workspace_root"].as_str().map(Path::new)
     }
 
     /// Returns a package and those that it depends on by a path. A test also has optional and development ones.
     fn local_packages<'a>(&'a self, package: &'a str, is_for_test: bool) -> BTreeSet<&'a str> {
         let (mut found, mut pending) = (BTreeSet::from([package]), vec![package]);
         while let Some(name) = pending.pop() {
-            let is_linked = |dependency: &&Value| match dependency["kind"].as_str() {
-                None => is_for_test || dependency["optional"] == false,
-                Some(kind) => is_for_test && name == package && kind == "dev",
+            let is_linked = |dependency: &&Dependency| match dependency.kind {
+                DependencyKind::Normal => is_for_test || !dependency.optional,
+                kind => is_for_test && name == package && kind == DependencyKind::Development,
             };
-            let members = items(&self.metadata["packages"]).filter(|member| member["name"] == name);
-            let dependencies = members.flat_map(|member| items(&member["dependencies"])).filter(is_linked);
-            let names = dependencies.filter(|it| it["path"].is_string()).map(|it| text(&it["name"]));
+            let members = self.packages.iter().filter(|member| member.name.as_str() == name);
+            let dependencies = members.flat_map(|member| &member.dependencies).filter(is_linked);
+            let names = dependencies.filter(|it| it.path.is_some()).map(|it| it.name.as_str());
             pending.extend(names.filter(|name| found.insert(name)));
         }
         found
@@ -112,7 +102,7 @@ impl Workspace {
             .filter(|file| file.extension().is_some_and(|it| it == "d"))
             .flat_map(|file| sources::read_rules(&file));
         let all = rules.filter(is_linked).flat_map(|rule| rule.sources);
-        let absolute: BTreeSet<PathBuf> = all.filter_map(|source| Some(self.root()?.join(source))).collect();
+        let absolute: BTreeSet<PathBuf> = all.map(|source| self.root.join(source)).collect();
         // Generated files change with each build, also with one of another configuration.
         absolute.into_iter().filter(|source| !source.starts_with(build)).collect()
     }
@@ -120,12 +110,4 @@ impl Workspace {
 
 fn entries(directory: &Path) -> Vec<PathBuf> {
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

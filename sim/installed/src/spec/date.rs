@@ -6,7 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use harness::plan::{PlanError, Spot};
-use jiff::{Timestamp, civil};
+use jiff::{SignedDuration, Timestamp, civil};
 use machine::kernel::EPOCH_NS;
 use toml::value::{Datetime, Offset};
 
@@ -50,18 +50,14 @@ fn parse(text: &str) -> Result<u64, DateError> {
 
     // TOML has years of four digits.
     let day = civil::Date::new(date.year as i16, date.month as i8, date.day as i8).map_err(|_| DateError::Malformed)?;
-    let since_epoch = day.duration_since(civil::date(1970, 1, 1)).as_secs();
-    let midnight = u64::try_from(since_epoch).map_err(|_| DateError::OutOfRange)?;
-    let seconds_in_day = time.map_or(0, |time| {
-        u64::from(time.hour) * SECONDS_PER_HOUR + u64::from(time.minute) * 60 + u64::from(time.second.unwrap_or(0))
-    });
-    let offset_seconds = if let Some(Offset::Custom { minutes }) = offset { i64::from(minutes) * 60 } else { 0 };
-    let seconds = (midnight + seconds_in_day).saturating_add_signed(-offset_seconds);
-
-    match u64::try_from(Duration::from_secs(seconds).as_nanos()) {
-        Ok(ns) if ns >= EPOCH_NS && date.year <= YEAR_MAX => Ok(ns),
-        _ => Err(DateError::OutOfRange),
-    }
+    let (hour, minute, second) = time.map_or((0, 0, 0), |time| (time.hour, time.minute, time.second.unwrap_or(0)));
+    let offset = if let Some(Offset::Custom { minutes }) = offset { i64::from(minutes) } else { 0 };
+    let since_epoch = day.duration_since(civil::date(1970, 1, 1))
+        + SignedDuration::from_hours(hour.into())
+        + SignedDuration::from_mins(i64::from(minute) - offset)
+        + SignedDuration::from_secs(second.into());
+    let ns = u64::try_from(since_epoch.as_nanos()).ok();
+    ns.filter(|ns| *ns >= EPOCH_NS && date.year <= YEAR_MAX).ok_or(DateError::OutOfRange)
 }
 
 /// Returns a value for the `date` key in `[run]` that stands for today, as TOML. It is 23:00 UTC, or the next full hour

@@ -4,8 +4,6 @@
 //! environment variable names. Reenact provides both, and both write to one file that the cluster reads, [`NOTES`]. The
 //! run passes each line of that file to [`Assertions`], which turns it into events for the checkers.
 
-mod json;
-
 use std::{
     collections::BTreeMap,
     fmt,
@@ -122,7 +120,7 @@ impl Assertions {
         self.received_bytes += line.len();
         logs.check_space(run, host, self.received_bytes)?;
 
-        let repaired = json::quote_non_finite(line);
+        let repaired = crate::log_tail::quote_non_finite(line);
         // A shell script may send any number of messages in one line.
         for message in serde_json::Deserializer::from_str(&repaired).into_iter::<BTreeMap<String, Value>>() {
             let message = message.map_err(|error| malformed_message(run, host, line, &error))?;

@@ -167,27 +167,11 @@ impl EventFeed {
 /// Parses a JSON line. The fields that `tracing` nests under `fields` are copied to the top.
 fn parse_fields(line: &str) -> serde_json::Result<Map<String, Value>> {
     let mut fields: Map<String, Value> =
-        serde_json::from_str(line).or_else(|_| serde_json::from_str(&quote_special_numbers(line)))?;
+        serde_json::from_str(line).or_else(|_| serde_json::from_str(&crate::log_tail::quote_non_finite(line)))?;
     if let Some(Value::Object(nested)) = fields.get("fields").cloned() {
         fields.extend(nested);
     }
     Ok(fields)
-}
-
-/// Turns `NaN`, `Infinity` and `-Infinity` into strings. Python writes them as numbers, which JSON does not allow.
-fn quote_special_numbers(mut rest: &str) -> String {
-    let (mut quoted, mut is_in_string, mut is_escaped) = (String::new(), false, false);
-    while let Some(character) = rest.chars().next() {
-        let special = ["NaN", "Infinity", "-Infinity"].into_iter().find(|word| !is_in_string && rest.starts_with(word));
-        match special {
-            Some(word) => quoted.extend(["\"", word, "\""]),
-            None => quoted.push(character),
-        }
-        is_in_string ^= character == '"' && !is_escaped;
-        is_escaped = character == '\\' && !is_escaped;
-        rest = &rest[special.map_or(character.len_utf8(), str::len)..];
-    }
-    quoted
 }
 
 impl FeedEvent {

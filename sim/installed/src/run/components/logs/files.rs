@@ -1,14 +1,11 @@
 //! Finds log files by a pattern, and follows them as they grow, like `tail -f`.
 
 use std::{
-    collections::BTreeSet,
-    fs::{self, File},
+    fs::File,
     io::{Read as _, Seek as _},
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
-
-use harness::event::wildcard;
 
 /// To notice that a log file was rewritten, this many bytes at the start and at the end of what was read so far are
 /// compared with the file.
@@ -68,29 +65,11 @@ impl LogFile {
     }
 }
 
-/// Returns the paths that match `pattern`, in sorted order. A `*` matches any text within one path component.
-/// Components without one are not looked up, so a returned path may not exist.
+/// Returns the paths that match `pattern`, in sorted order. Only `*` is special, and matches within one component.
 pub fn expand_glob(pattern: &Path) -> Vec<PathBuf> {
-    let mut paths = vec![PathBuf::new()];
-    for component in pattern {
-        paths = match component.to_str() {
-            Some(glob) if glob.contains('*') => matching_children(&paths, glob),
-            _ => paths.into_iter().map(|path| path.join(component)).collect(),
-        };
+    let mut escaped = glob::Pattern::escape(&pattern.to_string_lossy()).replace("[*]", "*");
+    while escaped.contains("**") {
+        escaped = escaped.replace("**", "*");
     }
-    paths
-}
-
-/// Returns the sorted paths of the entries in `dirs` whose names match `glob`. Unreadable directories are skipped.
-fn matching_children(dirs: &[PathBuf], glob: &str) -> Vec<PathBuf> {
-    let mut children = BTreeSet::new();
-    for dir in dirs {
-        let Ok(entries) = fs::read_dir(dir) else { continue };
-        for entry in entries.flatten() {
-            if wildcard::matches(glob, &entry.file_name().to_string_lossy()) {
-                children.insert(entry.path());
-            }
-        }
-    }
-    children.into_iter().collect()
+    glob::glob(&escaped).expect("all else is escaped").flatten().collect()
 }

@@ -3,18 +3,13 @@
 #[cfg(not(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu", not(feature = "without-machine"))))]
 mod installed;
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{path::PathBuf, process::ExitCode};
 
 use harness::{
     any::AnySystem,
     cli::{self, Commands},
-    error::Refused,
 };
-
-use crate::{Store, bench};
+use scenarios::{Store, bench};
 
 /// The commands that the harness does not have.
 #[derive(clap::Subcommand)]
@@ -26,7 +21,7 @@ enum Command {
     /// Measures how fast runs are: the store against raft-rs alone, or a system file against the real kernel
     Bench {
         /// Measures the installed programs of this system file
-        #[arg(value_name = "SYSTEM.toml", conflicts_with_all = ["simulated", "baseline", "bare", "json"])]
+        #[arg(value_name = "SYSTEM.toml", conflicts_with_all = ["simulated", "baseline", "json"])]
         system: Option<PathBuf>,
         #[command(flatten)]
         args: bench::Args,
@@ -57,30 +52,10 @@ impl Commands for Command {
 }
 
 /// The store, and installed programs if the program has the simulated Linux machine.
-#[inline]
 fn systems() -> Vec<&'static AnySystem> {
     [Some(AnySystem::of::<Store>()), installed::system().into()].into_iter().flatten().collect()
 }
 
-/// The error for a system file, if the program has no system that reads it.
-pub(crate) fn refuse_system_file(name: &Path) -> Option<Refused> {
-    let is_toml = name.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
-    (is_toml && !HAS_MACHINE).then(|| needs_machine(name))
-}
-
-const HAS_MACHINE: bool =
-    cfg!(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu", not(feature = "without-machine")));
-
-fn needs_machine(file: &Path) -> Refused {
-    Refused(format!(
-        "{} needs the simulated Linux machine, which this program does not have; \
-         use a host with an x86-64 CPU and the GNU C library",
-        file.display()
-    ))
-}
-
-/// It is inlined, so that the generic code of the commands gets the low optimisation of the package `reenact`.
-#[inline]
 pub fn main() -> ExitCode {
     installed::main_with(|| cli::main_of::<Command>(&systems()))
 }

@@ -7,8 +7,7 @@ use std::{
 };
 
 use harness::{any::AnySystem, error::Refused};
-
-use super::needs_machine;
+use scenarios::system::needs_machine;
 
 /// Arguments of `open`.
 #[derive(clap::Args)]

@@ -1,4 +1,4 @@
-//! Repairs SDK messages that contain numbers which JSON does not allow.
+//! Repairs SDK messages and log lines that contain numbers which JSON does not allow.
 //!
 //! C++ prints `nan` and `inf`, and Python prints `NaN` and `Infinity`. Such a number is often the very reason why an
 //! assertion failed, so the message must not be rejected.
