@@ -74,7 +74,7 @@
 //! | global variables, also of C libraries | shared by all processes; **only a worker resets them for each run** | fields of the system |
 //! | system calls without libc, as `rustix` makes them | **reach the host** | `Env` |
 //!
-//! The command line and a [`cluster::Cluster`] run each plan in a *worker*, but a direct call of [`World::run`] does not.
+//! The command line and a `Cluster` run each plan in a *worker*, but a direct call of [`World::run`] does not.
 //! `docs/tokio.md` covers code for tokio.
 //!
 //! A refused call returns an error of the kind `PermissionDenied`. [`WorldOutcome::refused_calls`]
