@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::ExitCode};
 
-use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use redb::{CompactionMode, Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use storage::{Batch, Contents, Error, Storage};
 
 const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("table");
@@ -39,7 +39,7 @@ impl Storage for Redb {
 
     fn maintain(&mut self, choice: u64) -> Result<(), Error> {
         if choice.is_multiple_of(2) {
-            self.0.compact()?;
+            self.0.compact(CompactionMode::default())?;
         } else if !self.0.check_integrity()? {
             return Err("the integrity check had to repair something".into());
         }
