@@ -61,7 +61,7 @@ fn power_loss(plan: &mut Script) {
 #[test]
 fn a_lost_write_fails() {
     let cluster = |bug| with_keys(server(bug)).scenario("s", power_loss);
-    cluster(None).test_command("run s --seeds 1..10", 0, "10 runs: 10 pass");
+    cluster(None).test_command("run s --seeds 1..40", 0, "40 runs: 40 pass");
     cluster(Some(Bug::NoSync)).test_command("run s --seeds 1..40 --fail-fast", 1, "safety violation");
 }
 
